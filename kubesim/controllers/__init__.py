@@ -1,6 +1,6 @@
-"""The controllers of kube-controller-manager: one file each, found by name, run by ``runner.ControllerManager``.
+"""The controllers of kube-controller-manager, run by ``runner.ControllerManager``.
 
-A module (or package) of this folder that exports a factory ``CONTROLLER`` is a controller. ``all_controllers`` makes one of each.
+Each module or subpackage that exports a ``CONTROLLER`` factory is discovered as a controller.
 """
 
 import importlib
@@ -19,9 +19,9 @@ def _factories(for_clients: bool, for_cloud: bool) -> list[Any]:
 
 
 def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[Controller]:
-    """Make every controller of this folder, in the order of their module names. Raises ValueError when two have one name.
+    """Instantiate the controllers in module name order. Raises ValueError on a duplicate controller name.
 
-    ``for_clients``: with those that only write what clients outside can see; ``for_cloud``: with those of a cloud.
+    ``for_clients`` adds those whose output only external clients read; ``for_cloud`` adds the cloud provider's controllers.
     """
     controllers: list[Controller] = [factory() for factory in _factories(for_clients, for_cloud)]
     names = [controller.name for controller in controllers]

@@ -1,7 +1,7 @@
-"""The status of ValidatingAdmissionPolicies: their expressions checked once more, against the types of what they match.
+"""Type-checks the CEL expressions of ValidatingAdmissionPolicies and writes warnings to ``status.typeChecking``.
 
-A policy is accepted whatever it matches; here its author is told which fields do not exist. Only types that the rules name in full are
-looked at, ten at most. Nobody in process reads it: the controller runs where clients can see it (``kubesim serve``).
+Type errors never reject a policy. Only types that the rules name without wildcards are checked, at most ten. No simulated component reads
+the result, so the controller runs only for external clients (``kubesim serve``).
 
 Upstream: pkg/controller/validatingadmissionpolicystatus, apiserver/pkg/admission/plugin/policy/validating/typechecking.go.
 """
@@ -28,7 +28,7 @@ TYPES_MAX = 10
 
 
 class Type(NamedTuple):
-    """A kind in one version."""
+    """A group, version and kind."""
 
     group: str
     version: str
@@ -47,7 +47,7 @@ class AdmissionPolicyStatusController(ControllerBase):
     watches: Mapping[str, Mapper] = {POLICIES: own_key, DEFINITIONS: nobody}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Say what is wrong with a generation of the policy that was not looked at yet."""
+        """Type-check the policy if its generation has not been observed yet."""
         policy = view.get(POLICIES, key)
         if policy is None:
             return DONE
@@ -62,7 +62,7 @@ class AdmissionPolicyStatusController(ControllerBase):
 
 
 def warnings(spec: Object, view: View, now_ns: int) -> Iterator[Object]:
-    """The ExpressionWarnings of a policy: for each expression what is wrong with it, type by type."""
+    """Yield an ExpressionWarning for each expression that fails to type-check against a matched type."""
     params = _declared(_param_type(spec["paramKind"]), view, now_ns) if spec.get("paramKind") else None
     checked = {}
     for type_ in types_of(spec, view):
@@ -83,7 +83,7 @@ def _environment(spec: Object, types: Mapping[str, Declared]) -> Environment:
         try:
             environment.learn(variable["name"], variable["expression"])
         except CompileError:
-            continue  # it is dynamic for those that use it
+            continue  # expressions that use the variable see it as dyn
     return environment
 
 
@@ -117,7 +117,7 @@ def types_of(spec: Object, view: View) -> list[Type]:
 
 @cache
 def _built_in() -> Mapping[tuple[str, str], tuple[Type, ...]]:
-    """The types by version and resource."""
+    """Return the built-in types by (version, resource name)."""
     found: dict[tuple[str, str], tuple[Type, ...]] = {}
     for row in resource_table()["resources"]:
         for name in {row["plural"]: None, row["singular"]: None}:
@@ -127,7 +127,7 @@ def _built_in() -> Mapping[tuple[str, str], tuple[Type, ...]]:
 
 
 def _kinds(group: str, version: str, resource: str, view: View) -> Iterator[Type]:
-    """What a REST mapper finds; it takes the core group's empty name for any group."""
+    """Yield the kinds of a resource, as a RESTMapper does: an empty group matches any group."""
     for type_ in _built_in().get((version, resource), ()):
         if group in ("", type_.group):
             yield type_
@@ -139,7 +139,7 @@ def _kinds(group: str, version: str, resource: str, view: View) -> Iterator[Type
 
 
 def _version(definition: Object, name: str) -> Object | None:
-    """A version of an established definition, if it is served."""
+    """Return the named version of a CRD if the CRD is established and serves it."""
     if not conditions.is_true(definition, "Established"):
         return None
     return next((each for each in definition["spec"]["versions"] if each["name"] == name and each.get("served")), None)
@@ -151,7 +151,7 @@ def _param_type(kind: Object) -> Type:
 
 
 def _declared(type_: Type, view: View, now_ns: int) -> Declared | None:
-    """A type as CEL has it; None for one without a schema. Its name there ends with the clock's nanoseconds, as upstream."""
+    """Return the CEL type of a kind, or None without a schema. As upstream, the type name ends with the clock's nanoseconds."""
     name = schema.name_of(*type_)
     given = structural(name) if name is not None else _custom(type_, view)
     return declared(given, f"{type_.kind}{now_ns % SECOND}") if given is not None else None

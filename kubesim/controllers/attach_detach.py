@@ -1,8 +1,8 @@
-"""The attach-detach controller: a VolumeAttachment for every volume of a driver and node with a Pod that needs it there.
+"""The attach-detach controller: keeps a VolumeAttachment for each CSI volume on each node where a Pod needs it.
 
-A volume that no living Pod of the node uses any more is detached once the node has unmounted it (``status.volumesInUse``), or after six
-minutes without a sign of the node. One that only one node may have is not attached to a second. What is attached stands in the node's
-``status.volumesAttached``. A Pod that has ended needs its volumes no more.
+A volume that no non-terminal Pod on the node uses is detached once it has left the node's ``status.volumesInUse``, or after six minutes if
+the node is not Ready. A ReadWriteOnce volume is attached to one node at a time. Attached volumes are reported in the node's
+``status.volumesAttached``.
 
 Upstream: pkg/controller/volume/attachdetach (attach_detach_controller.go, reconciler, statusupdater).
 """
@@ -27,7 +27,7 @@ OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
 def needs_volumes(pod: Object) -> bool:
-    """Whether a Pod is on a node and uses its volumes there."""
+    """Whether a Pod has volumes, is bound to a node and is not in a terminal phase."""
     spec = pod["spec"]
     return bool(spec.get("volumes") and spec.get("nodeName")) and (pod.get("status") or {}).get("phase") not in ENDED
 
@@ -35,7 +35,7 @@ def needs_volumes(pod: Object) -> bool:
 @only_for("volumes")
 @looks_at("spec.volumes", "spec.nodeName", "status.phase")
 def by_node(pod: Object) -> tuple[str, ...]:
-    """Index function: the node of a Pod with volumes of drivers."""
+    """Index function: the node of a Pod that uses PVCs or inline CSI volumes."""
     if not needs_volumes(pod) or not (claims_of_pod(pod) or any(csi_volume(volume) for volume in pod["spec"]["volumes"])):
         return ()
     return (pod["spec"]["nodeName"],)
@@ -50,8 +50,8 @@ def attachments_of_node(attachment: Object) -> tuple[str, ...]:
 @only_for("volumes")
 @looks_at("spec.nodeName", "status.phase")
 def pod_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Pod that has come to its node; the attachments of a node that a Pod has left."""
-    if not (new if new is not None else old or {})["spec"].get("volumes"):  # they never change
+    """Enqueue a Pod when it starts to need its volumes, and its node's attachments when it stops."""
+    if not (new if new is not None else old or {})["spec"].get("volumes"):  # a Pod's volumes are immutable
         return ()
     keys: list[str] = []
     if new is not None and by_node(new) and (old is None or not by_node(old)):
@@ -63,7 +63,7 @@ def pod_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[
 
 
 def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Pods that wait for a claim that has got its volume."""
+    """Enqueue the Pods that use a PVC when it becomes bound."""
     if new is None or not new["spec"].get("volumeName") or (old is not None and old["spec"].get("volumeName")):
         return ()
     return [f"{POD}{key}" for key in view.indexed("pods", "claim", key_of(new))]
@@ -71,7 +71,7 @@ def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterabl
 
 @looks_at("status")
 def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Its node, and what is new about it; the Pods elsewhere that wait for a volume which is free now."""
+    """Enqueue the attachment's node, and also the attachment (on add or status change) or the Pods that use its volume (on delete)."""
     attachment = new if new is not None else old
     assert attachment is not None
     keys = [f"{NODE}{attachment['spec']['nodeName']}"]
@@ -81,7 +81,7 @@ def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> It
         waiting = view.indexed("pods", "claim", f"{claim.get('namespace')}/{claim.get('name')}") if claim else ()
         return [*keys, *(f"{POD}{key}" for key in waiting)]
     if old is None:
-        keys.append(f"{ATTACHMENT}{new['metadata']['name']}")  # perhaps nobody needs it any more
+        keys.append(f"{ATTACHMENT}{new['metadata']['name']}")  # it may already be unused
     elif (new.get("status") or {}) != (old.get("status") or {}):
         keys.append(f"{NEWS}{new['metadata']['name']}")
     return keys
@@ -90,7 +90,7 @@ def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> It
 @only_while_any(ATTACHMENTS)
 @looks_at("status.volumesInUse", "spec.taints")
 def node_to_attachments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The attachments of a node that has unmounted something, is out of service or gone."""
+    """Enqueue a node's attachments when its volumes in use or its taints change, or it is deleted."""
     node = new if new is not None else old
     if node is None or (old is None and new is not None):
         return ()
@@ -123,10 +123,10 @@ class AttachDetachController(ControllerBase):
     }
 
     def __init__(self) -> None:
-        self._unused_since: dict[str, int] = {}  # attachments that wait for their node to unmount
+        self._unused_since: dict[str, int] = {}  # attachment name -> when it began to wait for the unmount
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Attach what a Pod needs, detach what nobody needs, say what has become of an attachment, or what a node has."""
+        """Dispatch on the key's prefix: detach, update a node's status, record attach Events, or attach a Pod's volumes."""
         if key.startswith(ATTACHMENT):
             return self._detach(key.removeprefix(ATTACHMENT), view, now_ns)
         if key.startswith(NODE):
@@ -164,7 +164,7 @@ class AttachDetachController(ControllerBase):
             if left_ns > 0:
                 return DONE if is_true(node, "Ready") else Result(requeue_after_ns=left_ns)
             if is_true(node, "Ready"):
-                return DONE  # it will say when it has unmounted the volume
+                return DONE  # the node's status update after the unmount enqueues the attachment again
         self._unused_since.pop(name, None)
         return Result([delete(ATTACHMENTS, "", name)])
 
@@ -177,7 +177,7 @@ def _users(attachment: Object, view: View) -> list[Object]:
 
 
 def _volume_name(attachment: Object, view: View) -> str:
-    """How a node's status calls the volume of an attachment."""
+    """Return the unique name under which a node's status lists the attachment's volume."""
     source = attachment["spec"]["source"]
     volume = view.get(VOLUMES, source.get("persistentVolumeName") or "")
     found = csi_volume(volume["spec"] if volume is not None else source.get("inlineVolumeSpec") or {})
@@ -191,7 +191,7 @@ def _is_mounted(attachment: Object, node: Object, view: View) -> bool:
 
 
 def _taken(name: str, pod: Object, view: View) -> str:
-    """Why a volume cannot be attached to the node of a Pod: another one has it, and it is for one only."""
+    """Return the Multi-Attach error if a single-node volume is attached to another node than the Pod's, else ""."""
     volume = view.get(VOLUMES, name) if name else None
     if volume is None or not {*(volume["spec"].get("accessModes") or ())} <= EXCLUSIVE:
         return ""
@@ -206,7 +206,7 @@ def _taken(name: str, pod: Object, view: View) -> str:
 
 
 def _tell(name: str, view: View) -> list[Intent]:
-    """Tell the Pods that wait for an attachment what has become of it."""
+    """Return Events that report the result of an attachment to the Pods that use it."""
     attachment = view.get(ATTACHMENTS, name)
     if attachment is None:
         return []
@@ -235,7 +235,7 @@ def _report(name: str, view: View) -> Result:
 
 
 def volumes_of(pod: Object, view: View) -> list[tuple[Object, CsiVolume]]:
-    """The volumes of drivers that a Pod uses: (source of the attachment, volume)."""
+    """Return (VolumeAttachment source, volume) for each CSI volume of a Pod."""
     found: list[tuple[Object, CsiVolume]] = []
     for volume in pod["spec"].get("volumes") or ():
         inline = csi_volume(volume)
@@ -252,7 +252,7 @@ def volumes_of(pod: Object, view: View) -> list[tuple[Object, CsiVolume]]:
 
 
 def new_attachment(name: str, volume: CsiVolume, source: Object, node: str) -> Object:
-    """The attachment of a volume to a node."""
+    """Build the VolumeAttachment of a volume to a node."""
     if "inlineVolumeSpec" in source:
         attributes = {"driver": volume.driver, "volumeHandle": volume.handle}
         source = {"inlineVolumeSpec": {"accessModes": ["ReadWriteOnce"], "csi": attributes}}

@@ -1,6 +1,6 @@
-"""Which Pods a PodDisruptionBudget selects, how many of them are healthy, and whose they are: a derived view, kept by difference.
+"""An incrementally updated index of the Pods that each PodDisruptionBudget (PDB) selects, with their health and controllers.
 
-A Pod that several budgets select is reported to the first of them only, as upstream does; every one of them lists it.
+A Pod that matches several PDBs is a member of all, but as upstream its changes enqueue only the first.
 """
 
 from kubesim._core.support.members import state_of
@@ -22,12 +22,12 @@ class Members:
     __slots__ = ("by_owner", "healthy", "owners")
 
     def __init__(self) -> None:
-        self.owners: dict[str, str] = {}  # of each Pod the uid of its controller, "" for none
-        self.by_owner: dict[str, dict[str, None]] = {}  # the other way round
-        self.healthy: set[str] = set()  # ready and not being deleted; for counting and membership only
+        self.owners: dict[str, str] = {}  # Pod key -> its controller's uid, "" for none
+        self.by_owner: dict[str, dict[str, None]] = {}  # controller uid -> Pod keys
+        self.healthy: set[str] = set()  # ready and not terminating; unordered, so never iterated
 
     def put(self, key: str, pod: Object) -> None:
-        """Take in a Pod as it is now."""
+        """Add or update a Pod."""
         owner = controller_uid_of(pod) or ""
         if self.owners.get(key, owner) != owner:
             self.remove(key)
@@ -39,7 +39,7 @@ class Members:
             self.healthy.discard(key)
 
     def remove(self, key: str) -> None:
-        """Take a Pod out."""
+        """Remove a Pod."""
         owner = self.owners.pop(key)
         self.healthy.discard(key)
         del self.by_owner[owner][key]
@@ -48,7 +48,10 @@ class Members:
 
 
 class BudgetMembers:
-    """``members`` has every budget of the caches by key. ``touched`` are those that a Pod event is about (signal BUDGET_MEMBERS)."""
+    """The Pods of every PDB.
+
+    ``members`` is keyed by PDB. ``touched`` holds the PDBs that the latest Pod event affected, which the BUDGET_MEMBERS flag signals.
+    """
 
     __slots__ = ("_budgets_of", "_caches", "_pods", "_selectors", "members", "touched")
 
@@ -63,11 +66,11 @@ class BudgetMembers:
         self._pods.add_keyed_handler(self.on_pod, while_any=self.members)
 
     def budgets_of(self, pod: str) -> tuple[str, ...]:
-        """The keys of the budgets that select a Pod, the one that it is reported to first."""
+        """Return the keys of the PDBs that select a Pod. Its changes enqueue the first."""
         return self._budgets_of.get(pod, ())
 
     def on_budget(self, key: str, old: Object | None, new: Object | None) -> None:
-        """A budget came, went or changed its selector; without one it selects nothing. O(Pods that it selected or selects)."""
+        """Handle a PDB's creation, deletion or new selector. A null selector matches nothing. O(Pods selected before or after)."""
         before, after = (((budget or {}).get("spec") or {}).get("selector") for budget in (old, new))
         if old is not None and new is not None and before == after:
             return
@@ -85,7 +88,7 @@ class BudgetMembers:
 
     @looks_at("metadata.labels", "metadata.ownerReferences", "metadata.deletionTimestamp", "status.phase", "status.conditions")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
-        """Take a change of a Pod in. O(1) while its labels stay."""
+        """Handle a Pod event. O(1) unless its labels changed."""
         before = self.budgets_of(key)
         if old is not None and new is not None and labels_of(old) is labels_of(new):
             self._place(key, new, before)
@@ -97,7 +100,7 @@ class BudgetMembers:
             self._pods.changed |= BUDGET_MEMBERS
 
     def _place(self, key: str, pod: Object, budgets: tuple[str, ...]) -> None:
-        """Have a Pod in just these budgets."""
+        """Make a Pod a member of exactly these PDBs."""
         for budget in self._budgets_of.pop(key, ()):
             if budget not in budgets:
                 self.members[budget].remove(key)

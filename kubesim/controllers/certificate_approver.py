@@ -1,4 +1,4 @@
-"""Approves what kubelets ask for: client certificates, if their author may have them.
+"""Auto-approves CSRs for kubelet client certificates if the requesting user is authorized.
 
 Upstream: pkg/controller/certificates/approver/sarapprove.go.
 """
@@ -15,7 +15,7 @@ class CertificateApprover(CertificateController):
     name = "certificatesigningrequest-approving-controller"
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Approve a kubelet's request: for its own certificate, or for a node's first one."""
+        """Approve a kubelet's CSR, either a renewal (selfnodeclient) or a node's first certificate (nodeclient)."""
         request = view.get(REQUESTS, key)
         if request is None or self.authority is None or request["spec"].get("signerName") != KUBELET_CLIENT:
             return DONE

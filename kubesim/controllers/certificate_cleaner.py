@@ -1,6 +1,6 @@
-"""Deletes old requests for certificates: decided ones after an hour, forgotten ones after a day.
+"""Deletes old CSRs: issued, denied or failed ones after an hour, pending ones after a day, and those whose certificate expired.
 
-Upstream looks once an hour; here a look is taken when there is something to see, at the hours since the request was made.
+Upstream polls once an hour; here each CSR is requeued for its expiry time.
 
 Upstream: pkg/controller/certificates/cleaner/cleaner.go.
 """
@@ -20,7 +20,7 @@ class CertificateCleaner(CertificateController):
     name = "certificatesigningrequest-cleaner-controller"
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Delete a request whose time is over, or come back when it is."""
+        """Delete an expired CSR, or requeue it for its expiry time."""
         request = view.get(REQUESTS, key)
         if request is None:
             return DONE
@@ -32,7 +32,7 @@ class CertificateCleaner(CertificateController):
         return Result(requeue_after_ns=end_ns + 1 - now_ns)
 
     def _end_ns(self, request: Object) -> int | None:
-        """When a request may go; None: never, as approved ones that nobody signs."""
+        """Return when a CSR expires, or None if it never does (approved but not issued)."""
         status = request.get("status") or {}
         conditions = status.get("conditions") or ()
         if not conditions:

@@ -1,7 +1,6 @@
-"""What the three controllers of CertificateSigningRequests share: whom they ask, and what a kubelet's request has to look like.
+"""Shared code of the CertificateSigningRequest (CSR) approver, signer and cleaner.
 
-X.509 is not read here: an ``Authority`` does that, which whoever has one gives to the controllers (``give_authority``). Without it they do
-nothing.
+X.509 parsing and signing are delegated to an ``Authority``, injected with ``give_authority``. Without one, no CSR is approved or signed.
 
 Upstream: pkg/apis/certificates/helpers.go, pkg/controller/certificates/certificate_controller_utils.go.
 """
@@ -19,7 +18,7 @@ SIGNERS = (KUBELET_CLIENT, KUBELET_SERVING, CLIENT, LEGACY)
 
 
 class Requested(NamedTuple):
-    """What a request for a certificate says of its subject."""
+    """The subject and subject alternative names of a CSR."""
 
     common_name: str
     organizations: Sequence[str]
@@ -30,19 +29,19 @@ class Requested(NamedTuple):
 
 
 class Authority(Protocol):
-    """Who can read requests, sign certificates and say what a user may do."""
+    """A certificate authority that parses and signs CSRs and makes authorization checks."""
 
     def read(self, request: str) -> Requested:
-        """The subject of a request in base64. Raises ValueError for one that is none."""
+        """Parse a base64-encoded CSR. Raises ValueError if it is malformed."""
 
     def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
-        """A certificate in base64."""
+        """Sign a CSR and return the base64-encoded certificate."""
 
     def expires_ns(self, certificate: str) -> int:
-        """When a certificate ends."""
+        """Return a certificate's expiry time."""
 
     def allows(self, spec: Object, subresource: str) -> bool:
-        """Whether the author of a request may create this subresource of requests."""
+        """Whether the requesting user may create this subresource of certificatesigningrequests."""
 
 
 class CertificateController(ControllerBase):
@@ -55,20 +54,20 @@ class CertificateController(ControllerBase):
 
 
 def give_authority(controllers: Iterable[Any], authority: Authority) -> None:
-    """Let the controllers of certificates among these do their work."""
+    """Set the certificate authority on the CSR controllers among ``controllers``."""
     for controller in controllers:
         if isinstance(controller, CertificateController):
             controller.authority = authority
 
 
 def has_condition(request: Object, type_: str) -> bool:
-    """Whether a request is Approved, Denied or Failed."""
+    """Whether a CSR has the given condition: Approved, Denied or Failed."""
     conditions = (request.get("status") or {}).get("conditions") or ()
     return any(each["type"] == type_ and each.get("status", "True") != "False" for each in conditions)
 
 
 def kubelet_problem(requested: Requested, usages: Collection[str], purpose: str) -> str:
-    """Why a request is none of a kubelet's, for ``client auth`` or ``server auth``; empty if it is one."""
+    """Validate a kubelet CSR for ``client auth`` or ``server auth``. Return the error, or "" if it is valid."""
     is_client = purpose == "client auth"
     if list(requested.organizations) != ["system:nodes"]:
         return "subject organization is not system:nodes"

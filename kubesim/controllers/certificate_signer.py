@@ -1,4 +1,7 @@
-"""Signs approved requests of Kubernetes' own signers. Upstream: pkg/controller/certificates/signer/signer.go."""
+"""Signs approved CSRs for the built-in ``kubernetes.io`` signers.
+
+Upstream: pkg/controller/certificates/signer/signer.go.
+"""
 
 from collections.abc import Collection
 
@@ -28,7 +31,7 @@ class CertificateSigner(CertificateController):
     name = "certificatesigningrequest-signing-controller"
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Sign an approved request, or say why it is none for its signer."""
+        """Sign an approved CSR, or mark it Failed if it violates its signer's rules."""
         request = view.get(REQUESTS, key)
         if request is None or self.authority is None or request["spec"].get("signerName") not in SIGNERS:
             return DONE
@@ -40,7 +43,7 @@ class CertificateSigner(CertificateController):
         try:
             problem = _problem(spec["signerName"], self.authority.read(spec["request"]), usages)
         except ValueError:
-            return DONE  # upstream tries for ever
+            return DONE  # upstream retries forever
         if problem:
             now = format_time(now_ns)
             failed = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": problem}
@@ -54,7 +57,7 @@ class CertificateSigner(CertificateController):
 
 
 def _problem(signer: str, requested: Requested, usages: Collection[str]) -> str:
-    """Why a signer does not sign this; the legacy one signs everything."""
+    """Return why the signer rejects a CSR, or "". The legacy signer accepts everything."""
     if signer == KUBELET_SERVING:
         return kubelet_problem(requested, usages, "server auth")
     if signer == KUBELET_CLIENT:

@@ -14,7 +14,7 @@ RESOURCE = "clusterroles.rbac.authorization.k8s.io"
 
 
 def aggregating(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Every role that aggregates, whichever role has changed."""
+    """Enqueue every aggregated ClusterRole when any ClusterRole changes."""
     return [role["metadata"]["name"] for role in view.list(RESOURCE) if role.get("aggregationRule")]
 
 
@@ -27,7 +27,7 @@ class ClusterRoleAggregationController(ControllerBase):
     watches: Mapping[str, Mapper] = {RESOURCE: aggregating}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Put the rules together, by the order of the roles' names, each once."""
+        """Set the role's rules to those of the roles it selects, in name order and without duplicates."""
         role = view.get(RESOURCE, key)
         if role is None or not role.get("aggregationRule"):
             return DONE

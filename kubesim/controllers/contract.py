@@ -1,7 +1,8 @@
-"""What a controller is: the kinds it watches, each mapped to keys, and one level-based function of a key.
+"""The controller interface: watches that map events to keys, and a level-triggered ``reconcile`` of one key.
 
-``reconcile`` reads the view and returns intents; it writes nothing and keeps nothing but what it can derive again. The runner
-applies the intents in order, owns the work queue, conflicts, expectations, back-off and slow start, and calls again.
+``reconcile`` reads the informer caches through a ``View`` and returns actions (``Intent``). It makes no API calls and keeps only state that
+it can rebuild. The controller manager executes the actions in order and handles the work queue, conflicts, expectations, back-off and slow
+start.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -20,7 +21,7 @@ Mapper = Callable[["View", Object | None, Object | None], Iterable[str]]  # (vie
 
 
 class EventIntent(NamedTuple):
-    """Record an event about ``regarding`` (an object), as upstream's recorder does: reason and message are upstream's."""
+    """An action that records an Event about the object ``regarding``. Reasons and messages match upstream's."""
 
     regarding: Object
     type: str  # Normal or Warning
@@ -29,13 +30,13 @@ class EventIntent(NamedTuple):
 
 
 class Burst(NamedTuple):
-    """Requests sent in slow start (1, 2, 4, ... at a time; the rest is dropped at the first failure) under expectations.
+    """An action that sends requests in slow-start batches (1, 2, 4, ...) and skips the remaining batches after a failure.
 
-    ``event`` is recorded for each request that succeeds, the name of its object after the message. For all else about an answer
-    ``on_success(outcome)`` and ``on_failure(error)`` give intents.
-    ``after(error)`` gives what is to be done when all answers are there, whether the burst failed (its first ApiError) or not
-    (None). A failure ends the reconcile: only what the hooks give is still done, then the key is tried again, rate-limited.
-    Errors with a reason in ``expected`` are answers like others: they go to ``on_failure`` and fail nothing.
+    ``event`` is recorded for each successful request, with the object's name appended to its message. The callbacks return follow-up
+    actions: ``on_success(response)`` and ``on_failure(error)`` run per request, and ``after(first error or None)`` runs at the end.
+
+    A failure drops the reconcile's remaining actions, except those from the callbacks, and requeues the key with back-off. An error whose
+    reason is in ``expected`` goes to ``on_failure`` but does not count as a failure.
     """
 
     requests: Sequence[Request]
@@ -47,9 +48,9 @@ class Burst(NamedTuple):
 
 
 class Again(NamedTuple):
-    """Look at the key again: after ``delay_ns``, or as after a failure (None). The last one of a reconcile counts.
+    """An action that requeues the key after ``delay_ns``, or with back-off if that is None. The last one in a reconcile wins.
 
-    ``is_standing``: nobody needs to wait for it, the cluster is at rest all the same.
+    ``is_standing`` makes it a background timer, which does not keep the cluster from being idle.
     """
 
     delay_ns: int | None = None
@@ -60,7 +61,7 @@ Intent = Request | EventIntent | Burst | Again
 
 
 class Result(NamedTuple):
-    """What to do about a key, and when to look at it again if nothing happens (``requeue_after_ns``); see ``Again``."""
+    """The actions of a reconcile and an optional requeue delay. ``is_standing`` is as in ``Again``."""
 
     intents: Sequence[Intent] = ()
     requeue_after_ns: int | None = None
@@ -71,7 +72,7 @@ DONE = Result()
 
 
 class View(Protocol):
-    """A controller's read-only picture of the cluster: the shared informers' caches."""
+    """A controller's read-only access to the shared informer caches, like client-go's listers."""
 
     def get(self, resource: str, key: str) -> Object | None:
         """The object at ``namespace/name`` (or ``name``), or None."""
@@ -80,17 +81,17 @@ class View(Protocol):
         """All objects of a resource, in one namespace if given, in the order they were first seen."""
 
     def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
-        """The objects of a namespace whose labels match, by key, without a look at all others."""
+        """The objects of a namespace that match a selector, by key, without a full scan."""
 
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
         """The objects whose index function gave ``value``, by key, in the order they were first seen."""
 
     def derived(self, build: Callable[[Any], Derived]) -> Derived:
-        """What ``build`` derives from the caches and keeps up to date by difference; one per manager (``owned_pods.OwnedPods``)."""
+        """The manager's single instance of ``build(caches)``: an incrementally updated index such as ``owned_pods.OwnedPods``."""
 
 
 class Controller(Protocol):
-    """One controller: a file in this folder exports a factory ``CONTROLLER``."""
+    """A controller. Its module exports a factory named ``CONTROLLER``."""
 
     name: str  # upstream's name: "replicaset-controller"
     component: str  # the source of its events, empty for its name
@@ -98,25 +99,25 @@ class Controller(Protocol):
     watches: Mapping[str, Mapper]
     indexes: Mapping[str, Mapping[str, IndexFunction]]  # resource -> name -> function, for view.indexed
     derives: Sequence[Callable[[Any], Any]]  # derived views that must see an event before the mappers do
-    only_deleted: frozenset[str]  # watched resources of which the mapper wants to know deletions only
-    late_watches: Mapping[str, Mapper]  # like ``watches``: keys are taken in ``late_ns`` later, together with what else comes until then
+    only_deleted: frozenset[str]  # watched resources whose mapper gets delete events only
+    late_watches: Mapping[str, Mapper]  # like ``watches``, but keys are batched and enqueued ``late_ns`` later
     late_ns: int
-    rationed: frozenset[str]  # resources whose updates by this controller are rationed (``runner``): reports, not actions
-    defers_status: bool  # a status update beyond the rate limit is not sent; the key is reconciled again when its turn comes
+    rationed: frozenset[str]  # resources whose updates by this controller are rate-limited, such as statuses
+    defers_status: bool  # a status update over the rate limit is not sent; the key is requeued for when it is allowed
 
     def custom(self, resource: str) -> Mapper | None:
-        """The mapper of a custom resource's changes, as its definition comes; None when the controller is not about every kind."""
+        """Return the mapper for a newly established custom resource, or None to not watch it."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Drive the object at ``key`` one step towards its desired state."""
 
 
 class ControllerBase:
-    """A controller without indexes, derived views and rationed writes, whose events come from its name."""
+    """Defaults for a controller: no indexes, derived views or rate-limited writes."""
 
-    is_for_clients = False  # what it writes is for clients outside to see; nobody in process looks at it
-    is_for_cloud = False  # upstream it runs beside kube-controller-manager, if there is a cloud
-    component = ""  # who its events are from, if not its name: upstream is not consistent
+    is_for_clients = False  # only external clients read what it writes
+    is_for_cloud = False  # runs only with a cloud provider, as in cloud-controller-manager
+    component = ""  # the source of its Events, where upstream's differs from the controller name
 
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {}
     derives: Sequence[Callable[[Any], Any]] = ()
@@ -125,19 +126,19 @@ class ControllerBase:
     late_ns: int = 0
     rationed: frozenset[str] = frozenset()
     defers_status = False
-    dormant_without: tuple[str, ...] = ()  # it has no work, and gets no events, until one of these resources has an object
+    dormant_without: tuple[str, ...] = ()  # it gets no events until one of these resources has an object
 
     def custom(self, resource: str) -> Mapper | None:
-        """The mapper of a custom resource's changes, as its definition comes; None when the controller is not about every kind."""
+        """Return the mapper for a newly established custom resource, or None to not watch it."""
         return None
 
 
 @looks_at()
 def nobody(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The mapper of a kind that is read but whose changes wake nobody, as upstream."""
+    """A mapper that enqueues nothing, for a resource that the controller only reads from the cache."""
     return ()
 
 
 def own_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The mapper of a controller's own resource: the object's key, on every change."""
+    """A mapper that enqueues the changed object's own key."""
     return (key_of(new if new is not None else old),)  # type: ignore[arg-type]

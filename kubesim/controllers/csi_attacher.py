@@ -1,4 +1,4 @@
-"""The simulated attacher of every CSI driver: says that a volume is attached, a moment after it was asked to, or why it cannot be.
+"""Simulates the external-attacher of every CSI driver: marks a VolumeAttachment attached after a delay, or sets its attachError.
 
 Upstream: kubernetes-csi/external-attacher (csi_handler.go). Left out: its finalizer, since a detach has nothing to wait for.
 """
@@ -15,12 +15,12 @@ from kubesim.types import Object
 
 
 def unattached(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """An attachment that is asked for."""
+    """Enqueue a VolumeAttachment that is not attached yet."""
     return (new["metadata"]["name"],) if new is not None and not (new.get("status") or {}).get("attached") else ()
 
 
 def driver_to_attachments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """What a driver failed to attach, when it has changed."""
+    """Enqueue a driver's attachments when a CSIDriver with an injected attach error changes."""
     if new is None or old is None or "attach" not in storage_driver(old).errors:
         return ()
     return [each["metadata"]["name"] for each in view.list(ATTACHMENTS) if each["spec"]["attacher"] == new["metadata"]["name"]]
@@ -38,7 +38,7 @@ class CsiAttacher(ControllerBase):
         self._operations = Operations()
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Attach."""
+        """Write the attachment's status once the driver's attach time has passed."""
         attachment = view.get(ATTACHMENTS, key)
         if attachment is None or attachment["metadata"].get("deletionTimestamp") or (attachment.get("status") or {}).get("attached"):
             self._operations.drop(key)

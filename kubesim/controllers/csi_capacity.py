@@ -1,6 +1,7 @@
-"""How much the simulated drivers have left: a CSIStorageCapacity for each class and segment of a driver that tracks its capacity.
+"""Publishes a CSIStorageCapacity per StorageClass and topology segment for drivers with ``storageCapacity`` enabled.
 
-Capacities that were given, as by a dump, take the place of these and shrink as volumes are made. The scheduler reads them.
+If capacity objects were supplied, for example by a cluster dump, those are used instead and shrink as volumes are provisioned. The
+scheduler reads them.
 
 Upstream: kubernetes-csi/external-provisioner, pkg/capacity (capacity.go), which polls its driver.
 """
@@ -24,14 +25,14 @@ ENDLESS = 2**62
 
 
 def driver_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A driver that tracks its capacity, or did."""
+    """Enqueue a CSIDriver that has or had ``storageCapacity`` enabled."""
     tracked = [each for each in (old, new) if each is not None and (each.get("spec") or {}).get("storageCapacity")]
     return (tracked[0]["metadata"]["name"],) if tracked else ()
 
 
 @looks_at("spec.capacity")
 def volume_to_driver(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The driver of a volume that has come, gone or grown."""
+    """Enqueue the driver of a PersistentVolume that was created, deleted or resized."""
     volume = new if new is not None else old
     name = annotations_of(volume or {"metadata": {}}).get(PROVISIONED_BY, "")
     driver = view.get(DRIVERS, name)
@@ -39,14 +40,14 @@ def volume_to_driver(view: View, old: Object | None, new: Object | None) -> Iter
 
 
 def class_to_driver(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The driver of a class that has come or gone."""
+    """Enqueue the driver of a changed StorageClass."""
     storage_class = new if new is not None else old
     return driver_to_key(view, None, view.get(DRIVERS, storage_class["provisioner"])) if storage_class is not None else ()
 
 
 @looks_at("metadata.labels")
 def node_to_drivers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The drivers whose segments follow nodes."""
+    """Enqueue the capacity-tracking drivers that have a topology key."""
     tracked = [each for each in view.list(DRIVERS) if (each.get("spec") or {}).get("storageCapacity")]
     return [each["metadata"]["name"] for each in tracked if storage_driver(each).topology_key]
 
@@ -85,7 +86,7 @@ class CsiCapacity(ControllerBase):
 
 
 def _shrunk(capacity: Object, left_bytes: int) -> Object:
-    """The scheduler prefers ``maximumVolumeSize``, so it must not exceed what is left."""
+    """Set the remaining capacity. The scheduler prefers ``maximumVolumeSize``, so that is capped too."""
     text = quantity.from_value(left_bytes, quantity.BINARY)
     is_larger = quantity.value(capacity.get("maximumVolumeSize", "0")) > left_bytes
     return {**capacity, "capacity": text, **({"maximumVolumeSize": text} if is_larger else {})}

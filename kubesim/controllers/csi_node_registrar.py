@@ -1,6 +1,8 @@
-"""What the simulated drivers tell of themselves on each node: a CSINode with their topology and how many volumes they attach.
+"""Registers the simulated CSI drivers on each node: writes a CSINode with their topology keys and attach limits.
 
-A node has one only if a driver has something to say there (api/storage_driver.py). Upstream: pkg/volume/csi/nodeinfomanager.
+A CSINode is created only if some driver has a topology key or a limit (api/storage_driver.py).
+
+Upstream: pkg/volume/csi/nodeinfomanager.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,11 +15,11 @@ from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Re
 from kubesim.types import Object
 
 NODES = "csinodes.storage.k8s.io"
-OWN = "kubesim.dev/registered"  # a CSINode without it was given, as by a dump, and keeps its other drivers
+OWN = "kubesim.dev/registered"  # a CSINode without this annotation was supplied, e.g. by a dump, and keeps its other drivers
 
 
 def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """All nodes, when a driver says something else of itself."""
+    """Enqueue all nodes when the settings of a driver that needs registration change."""
     before, after = storage_driver(old), storage_driver(new)
     if not (before.is_particular or after.is_particular) or before == after:
         return ()
@@ -26,12 +28,12 @@ def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Itera
 
 @looks_at()
 def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A node that has come."""
+    """Enqueue a new node if any driver needs registration."""
     return (new["metadata"]["name"],) if old is None and new is not None and _particular(view) else ()
 
 
 def _particular(view: View) -> list[Object]:
-    """The drivers that nodes have to know about."""
+    """Return the drivers that need an entry in CSINodes."""
     return [driver for driver in view.list(DRIVERS) if storage_driver(driver).is_particular]
 
 
@@ -43,7 +45,7 @@ class CsiNodeRegistrar(ControllerBase):
     watches: Mapping[str, Mapper] = {DRIVERS: driver_to_nodes, "nodes": node_to_key, NODES: nobody}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Write what the drivers say, if it is something else."""
+        """Create or update the node's CSINode."""
         node, known = view.get("nodes", key), view.get(NODES, key)
         if node is None:
             return DONE

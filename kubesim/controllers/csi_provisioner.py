@@ -1,9 +1,9 @@
-"""The simulated side of every CSI driver outside the nodes: makes volumes for claims, and deletes those that are released.
+"""Simulates the external-provisioner of every CSI driver: provisions volumes for PVCs and deletes released ones.
 
-Stands for the external-provisioner that runs beside a driver. Every provisioner named by a StorageClass is served, but
-kubernetes.io/no-provisioner. A claim says with the annotation ``storage-provisioner`` that it is to be served, and with delayed binding,
-on which node it will be used. A volume may be a copy: of a snapshot, or of another claim's volume. What a driver can do is said by its
-CSIDriver (api/storage_driver.py); what failed is tried again when the driver, a source or the free space has changed.
+It serves every provisioner that a StorageClass names, except kubernetes.io/no-provisioner. A PVC is provisioned once it has the
+``storage-provisioner`` annotation and, with WaitForFirstConsumer, a selected node. Its data source may be a snapshot or another PVC. The
+CSIDriver configures the simulated driver (api/storage_driver.py). A failure is retried when the driver, the data source or the free
+capacity changes.
 
 Upstream: kubernetes-csi/external-provisioner (controller.go, topology.go), sig-storage-lib-external-provisioner.
 """
@@ -39,7 +39,7 @@ CLAIM, VOLUME = "claim ", "volume "
 
 
 class CannotProvision(Exception):
-    """Why a driver cannot make a volume, as its gRPC error reads."""
+    """A provisioning failure, worded like the driver's gRPC error."""
 
     def __init__(self, code: str, text: str) -> None:
         super().__init__(f"rpc error: code = {code} desc = {text}")
@@ -55,19 +55,19 @@ def provisioner_of(claim: Object) -> tuple[str, ...]:
 
 @looks_at("metadata.annotations", "spec.volumeName")
 def source_of(claim: Object) -> tuple[str, ...]:
-    """Index function: the claim, or the snapshot, whose copy a claim waits for."""
+    """Index function: the data source (PVC or VolumeSnapshot) of a PVC that awaits provisioning."""
     kind, name = _source(claim)
     return (f"{kind} {claim['metadata']['namespace']}/{name}",) if kind and provisioner_of(claim) else ()
 
 
 def places_of(capacity: Object) -> list[str]:
-    """Index function: the class and the segments of a given CSIStorageCapacity."""
+    """Index function: "<class> <segment>" for each segment of a supplied CSIStorageCapacity."""
     segments = sorted(segments_of(capacity)) or [""]
     return [f"{capacity['storageClassName']} {segment}" for segment in segments] if TOTAL in annotations_of(capacity) else []
 
 
 def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A claim that asks for a volume; the copies that wait for a claim to have one."""
+    """Enqueue a PVC that awaits provisioning, or else the pending clones of that PVC."""
     if new is None:
         return ()
     key = key_of(new)
@@ -77,7 +77,7 @@ def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterabl
 
 
 def volume_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A volume that is released; the claims that wait for the space of one that is gone."""
+    """Enqueue a released volume. When a volume is deleted, enqueue its driver's pending PVCs, which may now fit."""
     if new is None:
         driver = annotations_of(old or {"metadata": {}}).get(PROVISIONED_BY, "")
         return [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "provisioner", driver)]
@@ -87,12 +87,12 @@ def volume_to_key(view: View, old: Object | None, new: Object | None) -> Iterabl
 
 
 def driver_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The claims that wait for a driver: perhaps it works now."""
+    """Enqueue a driver's pending PVCs when its CSIDriver changes."""
     return [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "provisioner", new["metadata"]["name"])] if new is not None else ()
 
 
 def snapshot_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The claims that are to be copies of a snapshot."""
+    """Enqueue the pending PVCs whose data source is this snapshot."""
     if new is None:
         return ()
     return [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "source", f"VolumeSnapshot {key_of(new)}")]
@@ -122,11 +122,11 @@ class CsiProvisioner(ControllerBase):
         self._operations = Operations()
 
     def custom(self, resource: str) -> Mapper | None:
-        """Snapshots, of which volumes may be copies."""
+        """Watch VolumeSnapshots, which can be data sources."""
         return snapshot_to_claims if resource == SNAPSHOTS else None
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Make a volume, or delete one."""
+        """Provision a volume for a PVC, or delete a released volume."""
         if key.startswith(VOLUME):
             volume = view.get(VOLUMES, key.removeprefix(VOLUME))
             if volume is None or volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
@@ -170,7 +170,7 @@ class CsiProvisioner(ControllerBase):
 
 
 def _class_to_serve(claim: Object | None, view: View) -> Object | None:
-    """The class of a claim that is to get a volume now."""
+    """Return the PVC's StorageClass if the PVC is ready to be provisioned, else None."""
     if claim is None or claim["spec"].get("volumeName") or claim["metadata"].get("deletionTimestamp"):
         return None
     storage_class = view.get(CLASSES, class_of(claim))
@@ -181,7 +181,7 @@ def _class_to_serve(claim: Object | None, view: View) -> Object | None:
 
 
 def _driver(claim: Object, storage_class: Object, view: View) -> StorageDriver:
-    """The driver with the topology that the class gives it, or its own, or that which it has registered on the selected node."""
+    """Return the driver's settings. The topology key comes from the StorageClass, else the CSIDriver, else the selected node's CSINode."""
     name = storage_class["provisioner"]
     driver = storage_driver(view.get(DRIVERS, name))
     key = annotations_of(storage_class).get(TOPOLOGY_KEY, driver.topology_key or None)
@@ -200,7 +200,7 @@ def _free_bytes(storage_class: Object, driver: StorageDriver, segment: str, view
 
 
 def _refused(claim: Object, storage_class: Object, why: CannotProvision, view: View) -> Sequence[Intent]:
-    """Say it; a claim that follows its Pod gives the node back when the driver is full there, so that the scheduler looks elsewhere."""
+    """Record ProvisioningFailed. If a capacity-tracking driver is full, also clear the selected node so that the Pod is rescheduled."""
     text = f'failed to provision volume with StorageClass "{storage_class["metadata"]["name"]}": {why}'
     event = EventIntent(claim, "Warning", "ProvisioningFailed", text)
     driver = view.get(DRIVERS, storage_class["provisioner"]) or {}
@@ -211,7 +211,7 @@ def _refused(claim: Object, storage_class: Object, why: CannotProvision, view: V
 
 
 def _segment(claim: Object, storage_class: Object, driver: StorageDriver, view: View) -> str:
-    """Where the volume is made: at the node that was chosen, else in one of the segments that the class allows. Raises CannotProvision."""
+    """Choose a topology segment with enough space: the selected node's, or any that the class allows. Raises CannotProvision."""
     if "provision" in driver.errors:
         raise CannotProvision("Internal", driver.errors["provision"])
     _check_source(claim, storage_class, view)
@@ -239,13 +239,13 @@ def _allowed(storage_class: Object, key: str) -> set[str] | None:
 
 
 def _source(claim: Object) -> tuple[str, str]:
-    """What a claim is to be a copy of: (kind, name)."""
+    """Return the (kind, name) of a PVC's data source."""
     source = claim["spec"].get("dataSource") or claim["spec"].get("dataSourceRef") or {}
     return source.get("kind", ""), source.get("name", "")
 
 
 def _check_source(claim: Object, storage_class: Object, view: View) -> None:
-    """A copy needs its source, ready and no larger. Raises CannotProvision."""
+    """Raise CannotProvision unless the data source exists, is ready and fits in the requested size."""
     kind, name = _source(claim)
     namespace, size = claim["metadata"]["namespace"], size_of(claim)
     if kind == "VolumeSnapshot":
@@ -274,7 +274,7 @@ def _check_source(claim: Object, storage_class: Object, view: View) -> None:
 
 
 def new_volume(claim: Object, storage_class: Object, segment: str = "", topology_key: str = "") -> Object:
-    """The volume of a claim, named after its uid and reserved for it; nodes outside of its segment cannot use it."""
+    """Build the PersistentVolume for a PVC: named after its uid, pre-bound to it, with node affinity for the segment."""
     metadata, spec = claim["metadata"], claim["spec"]
     name = f"pvc-{metadata['uid']}"
     reference = {"kind": "PersistentVolumeClaim", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
@@ -293,7 +293,7 @@ def new_volume(claim: Object, storage_class: Object, segment: str = "", topology
         },
     }
     if "/" in storage_class["provisioner"]:
-        # A provisioner from before CSI, such as k8s.io/minikube-hostpath: it makes directories, and no driver attaches them.
+        # A non-CSI provisioner, such as k8s.io/minikube-hostpath, creates hostPath volumes, which need no attachment.
         volume["spec"]["hostPath"] = {"path": f"/tmp/hostpath-provisioner/{metadata['namespace']}/{metadata['name']}", "type": ""}
     else:
         volume["spec"]["csi"] = {"driver": storage_class["provisioner"], "volumeHandle": name}

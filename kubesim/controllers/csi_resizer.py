@@ -1,7 +1,7 @@
-"""The simulated resizer of every CSI driver: a bound claim that asks for more gets a larger volume.
+"""Simulates the external-resizer of every CSI driver: expands the volume of a bound PVC whose request exceeds its capacity.
 
-What it writes into a claim's status is upstream's, step by step: ``Resizing`` with what is allocated, then ``FileSystemResizePending``
-until a kubelet has grown the file system, or, for a block volume, the new capacity at once.
+The PVC's status follows upstream: ``Resizing``, then ``FileSystemResizePending`` until a kubelet has expanded the file system. A block
+volume skips the second step.
 
 Upstream: kubernetes-csi/external-resizer, pkg/controller (expand_and_recover.go, resize_status.go).
 """
@@ -28,14 +28,14 @@ AT_NODE = ("NodeResizePending", "NodeResizeInProgress")
 
 @looks_at("spec.resources", "status.allocatedResourceStatuses")
 def grown(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A bound claim that asks for more than it has."""
+    """Enqueue a bound PVC that requests more than its capacity."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= has_bytes(new):
         return ()
     return (key_of(new),)
 
 
 def driver_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The claims that a driver failed to serve."""
+    """Enqueue the PVCs awaiting expansion when a CSIDriver with an injected resize error changes."""
     if new is None or old is None or "resize" not in storage_driver(old).errors:
         return ()
     return [key for claim in view.list(CLAIMS) for key in grown(view, None, claim)]
@@ -90,7 +90,7 @@ def _refusal(claim: Object, volume: Object, driver: StorageDriver, name: str, vi
 
 
 def _grow(claim: Object, volume: Object, asked: str, now_ns: int) -> Sequence[Intent]:
-    """The volume first, then what is left to do for the claim."""
+    """Expand the PersistentVolume, then update the PVC's status."""
 
     def then(_: Object) -> Sequence[Intent]:
         if volume["spec"].get("volumeMode") == "Block":
@@ -110,7 +110,7 @@ def _grow(claim: Object, volume: Object, asked: str, now_ns: int) -> Sequence[In
 
 
 def _with_status(claim: Object, step: str, condition: str, message: str, now_ns: int, **fields: Object) -> Object:
-    """The claim at a step of its expansion, with the one condition that belongs to it."""
+    """Return the PVC with the resize status ``step``, and ``condition`` as its only resize condition."""
     status = claim["status"]
     known = {each["type"]: each for each in status.get("conditions") or ()}
     new = {"type": condition, "status": "True", "lastProbeTime": None, "lastTransitionTime": format_time(now_ns)}

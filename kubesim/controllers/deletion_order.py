@@ -20,10 +20,10 @@ PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
 class _Facts(NamedTuple):
-    """What counts about a Pod; ``first`` decides before everything else."""
+    """The sort criteria of a Pod. ``first`` is compared before the others."""
 
     first: tuple[bool, int, bool, int, int]  # assigned, phase, ready, cost, minus the Pods on its node
-    ready: tuple[int, int]  # since when, as ``_age`` tells it
+    ready: tuple[int, int]  # ready time, in the form that ``_age`` returns
     restarts: tuple[int, int]
     created: tuple[int, int]
     uid: str
@@ -40,12 +40,12 @@ def pods_to_delete(pods: Sequence[Object], count: int, on_node: Mapping[str, int
 
 
 def deletion_cost(pod: Object) -> int:
-    """What the annotation says; 0 when it is absent or says nothing."""
+    """Return the pod-deletion-cost annotation, or 0 if it is absent or invalid."""
     return read_cost((pod["metadata"].get("annotations") or {}).get(DELETION_COST, "0")) or 0
 
 
 def _read(pod: Object) -> tuple[str, int, bool, int, int | None, tuple[int, int], int | None, str]:
-    """What counts about a Pod whenever it is asked: node, phase, ready, cost, ready since, restarts, created, uid."""
+    """Extract the criteria that depend on the Pod alone: node, phase, ready, cost, ready since, restarts, created, uid."""
     metadata, status = pod["metadata"], pod.get("status") or {}
     condition = ready_condition(pod)
     ready = condition is not None and condition["status"] == "True"
@@ -91,5 +91,5 @@ def _compare(one: _Facts, other: _Facts) -> int:
 
 
 def _age(time_ns: int | None, now_ns: int) -> tuple[int, int]:
-    """floor(log2(age)), -1 for no age and -2 for no time, which is the latest; and the time itself."""
+    """Return (floor(log2(age)), time). The rank is -1 for an age of zero and -2 for a missing time, which sorts as newest."""
     return (-2, 0) if time_ns is None else (max(now_ns - time_ns, 0).bit_length() - 1, time_ns)

@@ -1,6 +1,7 @@
-"""Which kinds there are: the built-in ones and those of the CustomResourceDefinitions that the caches show. A derived view.
+"""API discovery for controllers: the built-in kinds plus those of the CRDs in the informer cache.
 
-Controllers that are about every kind (garbage collector, namespaces, quotas) ask here, as upstream's ask the discovery client.
+The garbage collector and the namespace and quota controllers use it where upstream uses the discovery client.
+
 Upstream: client-go/discovery, restmapper; GarbageCollector.Sync and QuotaMonitor.SyncMonitors.
 """
 
@@ -17,7 +18,7 @@ BUILT_IN_MAX = 1024
 
 
 class Known(NamedTuple):
-    """A kind that is served: its resource, and the version under which it is stored."""
+    """A served kind, with its resource name and storage version."""
 
     resource: str
     group: str
@@ -27,7 +28,7 @@ class Known(NamedTuple):
 
 
 def known_of(definition: Object | None) -> Known | None:
-    """The kind of an established definition, else None."""
+    """Return the kind of an established CRD, else None."""
     if definition is None or not conditions.is_true(definition, "Established"):
         return None
     spec = definition["spec"]
@@ -36,14 +37,14 @@ def known_of(definition: Object | None) -> Known | None:
     return Known(f"{plural}.{group}", group, stored, plural, spec["scope"] == "Namespaced")
 
 
-@lru_cache(BUILT_IN_MAX)  # asked for the owner of every new object
+@lru_cache(BUILT_IN_MAX)  # called for the owner of every new object
 def _built_in(api_version: str, kind: str) -> Known | None:
     found = KINDS.find_gvk(api_version, kind)
     return None if found is None else Known(found.resource, found.group, found.version, found.plural, found.namespaced)
 
 
 class Discovery:
-    """``custom`` are the custom kinds by resource, in the order in which they came; ``on_new`` are told of each resource once."""
+    """The served kinds. ``custom`` maps resource to custom kind in arrival order; ``on_new`` callbacks run once per new resource."""
 
     __slots__ = ("_by_type", "_told", "custom", "on_new")
 

@@ -1,10 +1,10 @@
-"""The disruption controller: how many Pods a PodDisruptionBudget still allows to be evicted.
+"""The disruption controller: computes how many evictions each PodDisruptionBudget (PDB) allows.
 
-The eviction subresource spends from ``status.disruptionsAllowed`` and notes whom in ``status.disruptedPods``; this controller counts what
-is healthy, and forgets a Pod that was noted once it is being deleted, or two minutes later.
+The eviction subresource decrements ``status.disruptionsAllowed`` and records the Pod in ``status.disruptedPods``. This controller counts
+healthy Pods, and removes that entry once the Pod is terminating or after two minutes.
 
-Upstream: pkg/controller/disruption/disruption.go. Left out: custom kinds with a scale subresource as owners, the clean-up of
-DisruptionTarget conditions of Pods that nobody deleted.
+Upstream: pkg/controller/disruption/disruption.go. Not modelled: custom resources with a scale subresource as owners, and the clean-up of
+stale DisruptionTarget conditions.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -22,7 +22,7 @@ from kubesim.kernel.time import MINUTE, format_time, parse_time
 from kubesim.types import Object
 
 DELETION_TIMEOUT_NS = 2 * MINUTE
-SHARED = "pods "  # the prefix of keys that stand for Pods of several budgets
+SHARED = "pods "  # key prefix for a Pod that matches several PDBs
 SCALED = {
     "Deployment": "deployments.apps",
     "ReplicaSet": "replicasets.apps",
@@ -33,7 +33,7 @@ SCALED = {
 
 @told_by(BUDGET_MEMBERS)
 def pod_to_budget(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The budget that a Pod event is about; of several the first, and the Pod itself, which is told so."""
+    """Enqueue the Pod's PDB. If several match, enqueue the first, and the Pod too so that it gets a warning Event."""
     touched = view.derived(BudgetMembers).touched
     if len(touched) < 2:
         return touched
@@ -89,7 +89,7 @@ class DisruptionController(ControllerBase):
 
 
 def _shared(pod_key: str, view: View) -> Result:
-    """Tell a Pod of several budgets which one counts it."""
+    """Record a warning on a Pod that matches several PDBs, naming the chosen one."""
     pod = view.get("pods", pod_key)
     budgets = view.derived(BudgetMembers).budgets_of(pod_key)
     if pod is None or len(budgets) < 2:
@@ -105,7 +105,7 @@ def _pods(keys: Iterable[str], view: View) -> list[Object]:
 
 
 def expectation(budget: Object, members: Members, view: View, fallback: int = 0) -> tuple[int, int, list[str], str]:
-    """(expected Pods, desired healthy Pods, the name of a Pod that nobody controls if there is one, what is wrong)."""
+    """Return (expected Pods, desired healthy Pods, names of unmanaged Pods, error or "")."""
     spec = budget["spec"]
     unavailable, available = spec.get("maxUnavailable"), spec.get("minAvailable")
     if unavailable is None and isinstance(available, int):
@@ -129,7 +129,7 @@ def _scaled(value: Any, total: int) -> int:
 
 
 def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], str]:
-    """How many Pods the controllers of these want, together; each controller once."""
+    """Return (total replicas of these Pods' distinct controllers, names of unmanaged Pods, error or "")."""
     unmanaged: list[str] = []
     scales: dict[str, int] = {}
     for pod in pods:
@@ -162,7 +162,7 @@ def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], 
 
 
 def _disrupted(noted: Mapping[str, str], pods: Sequence[Object], now_ns: int) -> tuple[dict[str, str], list[Object], int | None]:
-    """The noted Pods that still may go, those that should have gone, and when to look again."""
+    """Return the ``disruptedPods`` entries to keep, the Pods that were not deleted in time, and the requeue delay."""
     kept: dict[str, str] = {}
     late = []
     recheck_ns: int | None = None
@@ -194,10 +194,10 @@ def counted_status(budget: Object, healthy: int, desired: int, expected: int, di
 
 
 def _failed(budget: Object, error: str, now_ns: int) -> Object:
-    """What is left when nothing can be counted: no disruption is allowed."""
+    """Return the fail-safe status after a sync error: no disruptions are allowed."""
     status = {**(budget.get("status") or {}), "disruptionsAllowed": 0}
     condition = {"type": "DisruptionAllowed", "status": "False", "reason": "SyncFailed", "message": error}
-    if status.get("observedGeneration"):  # the last one that could be counted
+    if status.get("observedGeneration"):  # the last generation that synced
         condition["observedGeneration"] = status["observedGeneration"]
     return {**status, "conditions": _with(budget, condition, now_ns)}
 

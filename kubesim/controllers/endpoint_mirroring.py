@@ -1,4 +1,4 @@
-"""The mirroring controller: Endpoints that somebody writes by hand for a Service without a selector, shown as EndpointSlices.
+"""The EndpointSlice mirroring controller: mirrors user-managed Endpoints of selectorless Services to EndpointSlices.
 
 Upstream: pkg/controller/endpointslicemirroring (endpointslicemirroring_controller.go, reconciler.go, utils.go).
 """
@@ -25,7 +25,7 @@ Family = tuple[str, tuple[Port, ...]]  # address type, ports
 
 @looks_at("metadata.labels")
 def mirrored(slice_: Object) -> tuple[str, ...]:
-    """Index function: the Service whose Endpoints a slice of ours mirrors."""
+    """Index function: the key of the Endpoints that a slice managed by this controller mirrors."""
     labels = slice_["metadata"].get("labels") or {}
     if labels.get(MANAGED_BY) != MANAGER:
         return ()
@@ -33,7 +33,7 @@ def mirrored(slice_: Object) -> tuple[str, ...]:
 
 
 def slice_to_endpoints(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Endpoints that a slice of ours mirrors."""
+    """Enqueue the Endpoints that a changed slice mirrors."""
     return {key: None for slice_ in (old, new) if slice_ is not None for key in mirrored(slice_)}
 
 
@@ -77,7 +77,7 @@ class MirroringController(ControllerBase):
 
 
 def is_to_be_mirrored(endpoints: Object) -> bool:
-    """Whether nobody said that these Endpoints are something else."""
+    """Whether to mirror these Endpoints: not a leader election lock, not labelled skip-mirror and not terminating."""
     metadata = endpoints["metadata"]
     if LEADER_ANNOTATION in (metadata.get("annotations") or ()):
         return False
@@ -95,7 +95,7 @@ def contents(endpoints: Object) -> dict[Family, list[Object]]:
 
 
 def _packed(subsets: Iterable[Object]) -> Iterable[tuple[tuple[Port, ...], list[tuple[Object, bool]]]]:
-    """Ports that the same addresses have stand together, however they were written (RepackSubsets). Not ready somewhere is not ready."""
+    """Group ports that have the same addresses (RepackSubsets). An address listed as both ready and not ready is not ready."""
     addresses: dict[tuple[str, str], Object] = {}
     by_port: dict[Port | None, dict[tuple[str, str], bool]] = {}
     for subset in subsets:

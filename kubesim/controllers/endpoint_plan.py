@@ -1,8 +1,8 @@
-"""How to change the slices of a Service so that they show what they should: few writes, at most 100 endpoints each.
+"""Plans the writes that bring a Service's EndpointSlices up to date, with few writes and at most 100 endpoints per slice.
 
-Upstream's order per port set: change and empty the slices that need it anyway; fill those; fit what is left into the fullest other slice
-that takes it whole; else make new ones. Slices that would be deleted are written over by those that would be created. A Service
-without any endpoint keeps one empty slice. Looks only at the Pods that differ and the slices that show them.
+For each port set, as upstream: update the slices with changed endpoints; fill those; put the remainder in the fullest other slice that can
+hold all of it; else create slices. A delete and a create are merged into one update. A Service without endpoints keeps one empty slice.
+Only changed Pods and the slices that contain them are examined.
 
 Upstream: endpointslice/reconciler.go (reconcileByPortMapping, finalize), endpointslice/utils.go (getSliceToFill, newEndpointSlice).
 """
@@ -48,13 +48,13 @@ def plan(family: Family, foreign: frozenset[str] = frozenset()) -> Plan:
 
 
 def _stays(family: Family, key: str, foreign: frozenset[str]) -> bool:
-    """Whether the Pod's endpoint is shown by a slice with the right ports, and only has to be replaced there."""
+    """Whether the Pod's endpoint is already in a slice with the right ports and can be updated in place."""
     shown, wanted = family.actual.get(key), family.desired.get(key)
     return shown is not None and wanted is not None and shown[0] not in foreign and shown[1].ports == wanted.ports
 
 
 def _contents(family: Family, foreign: frozenset[str]) -> dict[str, list[Object]]:
-    """The new endpoints of every slice that shows a Pod that differs, before anything is added."""
+    """Return the new endpoints of each slice that contains a changed Pod, before additions."""
     touched = dict(family.odd)
     for key in family.different:
         shown = family.actual.get(key)
@@ -121,7 +121,7 @@ def _is_placeholder(slice_: Object) -> bool:
 
 
 def _reuse(found: Plan, foreign: frozenset[str]) -> Plan:
-    """Write over a slice in place of deleting it and creating another."""
+    """Turn pairs of a delete and a create into one update."""
     create, update, delete = list(found.create), list(found.update), []
     for key in found.delete:
         if create and key not in foreign:

@@ -1,8 +1,7 @@
-"""The EndpointSlice controller: the addresses of a Service's Pods, in slices of at most 100.
+"""The EndpointSlice controller: publishes the addresses of a Service's Pods in slices of at most 100.
 
-Every Pod with an address that the selector matches is an endpoint, ready or not, dying or not; slices with the same ports are filled
-up. Services without a selector, and of type ExternalName, are left alone. The annotation last-change-trigger-time is upstream's.
-Left out: hints by the CPUs of each zone (the annotation topology-mode).
+Every selected Pod with an IP is an endpoint, including unready and terminating ones. Selectorless and ExternalName Services are ignored.
+Not modelled: topology hints based on each zone's CPU (the topology-mode annotation).
 
 Upstream: pkg/controller/endpointslice/endpointslice_controller.go, endpointslice/reconciler.go, trigger_time_tracker.go.
 """
@@ -53,7 +52,7 @@ class EndpointSliceController(ControllerBase):
         self._triggers = TriggerTimes()
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Bring the slices of a Service to show what they should."""
+        """Sync the EndpointSlices of a Service."""
         state = view.derived(ServiceEndpoints).by_key.get(key)
         if state is None:
             self._triggers.forget(key)
@@ -93,7 +92,7 @@ def _is_owned(slice_: Object, uid: str) -> bool:
 
 
 def slice_labels(service: Object) -> dict[str, str]:
-    """The labels of a Service's slices: the Service's own, and whose they are."""
+    """Return the labels of a Service's slices: its own labels plus service-name, managed-by and headless."""
     own = service["metadata"].get("labels") or {}
     labels = {key: value for key, value in own.items() if key not in RESERVED_LABELS}
     if service["spec"].get("clusterIP") == "None":
@@ -130,7 +129,7 @@ def new_slice(service: Object, type_: str, ports: PortsKey, endpoints: list[Obje
 
 
 def _rewritten(service: Object, slice_: Object, ports: PortsKey, endpoints: list[Object], trigger: str) -> Object:
-    """A known slice with other contents; the trigger time is replaced, or taken off when nothing triggered this."""
+    """Return an existing slice with new contents. The trigger time annotation is replaced, or removed if ``trigger`` is empty."""
     metadata = {**slice_["metadata"], "labels": slice_labels(service)}
     annotations = {key: value for key, value in (metadata.pop("annotations", None) or {}).items() if key != TRIGGER_TIME}
     if trigger:
@@ -141,9 +140,9 @@ def _rewritten(service: Object, slice_: Object, ports: PortsKey, endpoints: list
 
 
 class TriggerTimes:
-    """When the oldest change happened that a write of the slices will show: readiness of a Pod, creation of the Service.
+    """Computes the last-change-trigger-time annotation, like upstream's TriggerTimeTracker.
 
-    Remembers what it has seen, as upstream's tracker does; looks only at Pods that differ.
+    It is the time of the oldest unpublished change: a Pod's readiness transition or the Service's creation. Only changed Pods are examined.
     """
 
     def __init__(self) -> None:
@@ -151,7 +150,7 @@ class TriggerTimes:
         self._services: dict[str, str] = {}
 
     def changed(self, key: str, state: ServiceState, view: View) -> str:
-        """The earliest time that was not there at the last call, or an empty string."""
+        """Return the earliest trigger time that is new since the last call, or ""."""
         created = state.service["metadata"].get("creationTimestamp", "")
         times = [created] if created > self._services.get(key, "") else []
         self._services[key] = created
@@ -170,7 +169,7 @@ class TriggerTimes:
         return min(times, default="")
 
     def forget(self, key: str) -> None:
-        """The Service is gone."""
+        """Drop the state of a deleted Service."""
         self._pods.pop(key, None)
         self._services.pop(key, None)
 

@@ -1,7 +1,7 @@
-"""The Endpoints controller: the addresses of a Service's Pods in one object, as before there were EndpointSlices.
+"""The Endpoints controller: publishes the addresses of a Service's Pods in one legacy Endpoints object.
 
-Every Pod that the selector matches and that has an address is in it, ready or not; dying ones are not, unless the Service publishes
-what is not ready. At most 1000 addresses.
+It lists every selected Pod with an IP, ready or not, up to 1000 addresses. Terminating Pods are left out unless
+``publishNotReadyAddresses`` is set.
 
 Upstream: pkg/controller/endpoint/endpoints_controller.go, pkg/api/v1/endpoints/util.go (RepackSubsets).
 """
@@ -37,7 +37,7 @@ def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[
 
 
 def deleted_to_service(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Endpoints that somebody deleted are made again."""
+    """Enqueue the Service of deleted Endpoints, so that they are recreated."""
     return (key_of(old),) if new is None and old is not None else ()
 
 
@@ -91,18 +91,18 @@ class EndpointsController(ControllerBase):
 
 
 class Listing:
-    """The addresses of a Service's first family in their order, kept by difference."""
+    """The sorted addresses of a Service's primary IP family, updated incrementally."""
 
     __slots__ = ("_listed", "_state", "_times", "by_ports")
 
     def __init__(self) -> None:
         self.by_ports: Groups = {}
-        self._state: ServiceState | None = None  # another one after each change of the Service's spec
+        self._state: ServiceState | None = None  # replaced whenever the Service's spec changes
         self._listed: dict[str, tuple[PortsKey, bool, Object]] = {}  # Pod key -> its ports, whether it is not ready, its address
         self._times: dict[str, str] = {}  # Pod key, or "" for the Service -> when it last changed
 
     def update(self, state: ServiceState, view: View) -> str:
-        """Take in what has changed; return when the oldest of it happened (as TriggerTimes), "" when nothing has."""
+        """Apply pending changes and return the oldest one's trigger time (see TriggerTimes), or "" if there is none."""
         family, before = next(iter(state.families.values())), self._times
         if state is not self._state:
             self._state, self.by_ports, self._listed, self._times = state, {}, {}, {}
@@ -153,7 +153,7 @@ def subsets_of(by_ports: Groups) -> tuple[list[Object], int]:
 
 
 def _packed(by_ports: Groups) -> list[Object]:
-    """One subset for the ports that the same Pods have: a port that all have is apart from one that only some have.
+    """Build one subset for each group of ports that the same Pods expose.
 
     Upstream orders subsets by a hash of all that is in them, uids included.
     """
@@ -195,7 +195,7 @@ def _subset(ports: Sequence[Port], ready: list[Object], not_ready: list[Object])
 
 
 def _by_ip(address: Object) -> tuple[str, str]:
-    """As texts: 10.0.0.10 comes before 10.0.0.2."""
+    """Sort key that compares IPs as strings: 10.0.0.10 comes before 10.0.0.2."""
     return address["ip"], (address.get("targetRef") or {}).get("uid", "")
 
 

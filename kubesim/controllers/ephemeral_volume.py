@@ -1,4 +1,4 @@
-"""The ephemeral volume controller: a generic ephemeral volume of a Pod gets a claim of its own, which goes with the Pod.
+"""The ephemeral volume controller: creates a PVC, owned by the Pod, for each generic ephemeral volume.
 
 Upstream: pkg/controller/volume/ephemeral/controller.go.
 """
@@ -16,14 +16,14 @@ from kubesim.types import Object
 @only_for("volumes")
 @looks_at()
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A new Pod with such a volume."""
+    """Enqueue a new Pod that has an ephemeral volume."""
     if new is None or old is not None or not any("ephemeral" in volume for volume in new["spec"].get("volumes") or ()):
         return ()
     return (key_of(new),)
 
 
 def gone_claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Pods of a claim that is gone."""
+    """Enqueue the Pods that use a deleted PVC."""
     return tuple(view.indexed("pods", "claim", key_of(old))) if new is None and old is not None else ()
 
 

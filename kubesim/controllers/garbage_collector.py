@@ -1,8 +1,8 @@
-"""The garbage collector: what has lost its last owner goes; foreground and orphan deletions run to their end.
+"""The garbage collector: deletes objects whose owners are gone, and completes foreground and orphan deletions.
 
-An object whose owners are all gone is deleted (in the way its own finalizers say); one with a living owner only loses the references
-to the others; one whose owner waits in a foreground deletion goes first, in the foreground itself when it has dependents. That an owner
-is gone is asked of the apiserver, never believed of a cache; answers are remembered by uid, which no other object will have.
+An object with no remaining owner is deleted, with the propagation policy that its finalizers imply. One with a live owner only loses its
+dangling references. A dependent of an owner in foreground deletion is deleted first, in the foreground if it has dependents too. An owner's
+absence is confirmed with a live GET, since the cache may be stale, and is then cached by uid.
 
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
@@ -32,7 +32,7 @@ ABSENT_MAX = 500
 
 @told_by(OWNER_GRAPH)
 def touched(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The work that the event gave."""
+    """Enqueue the keys that the owner graph produced for this event."""
     return view.derived(OwnerGraph).touched
 
 
@@ -46,14 +46,14 @@ class GarbageCollector(ControllerBase):
 
     def __init__(self, presumed: Container[str] = ()) -> None:
         self._presumed = presumed  # uids of owners that a dump left out
-        self._absent: dict[str, None] = {}  # uids of owners that the apiserver said are gone
+        self._absent: dict[str, None] = {}  # uids of owners that a live GET showed to be gone
 
     def custom(self, resource: str) -> Mapper:
-        """Custom resources are owners and dependents as any other."""
+        """Watch every custom resource, since any can be an owner or a dependent."""
         return touched
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Look at one object."""
+        """Process one object: orphan its dependents, finish its foreground deletion, or check its owners."""
         what, resource, object_key = key.split(" ", 2)
         obj = view.get(resource, object_key)
         if obj is None:
@@ -68,7 +68,7 @@ class GarbageCollector(ControllerBase):
         return self._collect(resource, obj, graph, view)
 
     def _collect(self, resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
-        """Sort the owners into living, waiting and gone; ask about those that the caches do not show."""
+        """Classify the owners as live, waiting for dependents, or gone. GET those that are missing from the cache."""
         namespace = obj["metadata"].get("namespace", "")
         solid: list[Object] = []
         waiting: list[Object] = []
@@ -77,7 +77,7 @@ class GarbageCollector(ControllerBase):
         for reference in obj["metadata"].get("ownerReferences") or ():
             place = graph.owner_of(reference, namespace)
             if place is None:
-                return DONE  # nobody can say whether this owner is there, so nothing is known of the others either
+                return DONE  # an unresolvable owner reference blocks collection
             owner = view.get(*place)
             if owner is not None and owner["metadata"]["uid"] == reference["uid"]:
                 (waiting if is_waiting_for_dependents(owner) else solid).append(reference)
@@ -92,14 +92,14 @@ class GarbageCollector(ControllerBase):
         return Result(_consequence(resource, obj, solid, waiting, gone, graph, view))
 
     def _ask(self, reference: Object, request: Request) -> Burst:
-        """Ask the apiserver whether an owner is there; then look again. An owner that our cache has yet to see is there."""
+        """GET an owner that is missing from the cache, note whether it is gone, and requeue the dependent."""
         uid = reference["uid"]
 
         def found(owner: Object) -> Sequence[Intent]:
             if owner["metadata"]["uid"] != uid:
                 self._remember(uid)
                 return [Again(0)]
-            return [Again()]  # the cache will show it: look again a little later
+            return [Again()]  # the cache is stale: retry with back-off
 
         def missing(_: ApiError) -> Sequence[Intent]:
             self._remember(uid)
@@ -139,7 +139,7 @@ def _is_waiting(view: View, resource: str, key: str) -> bool:
 
 
 def _delete(resource: str, obj: Object, policy: str) -> Request:
-    """Delete this very object in this very version: a reference that came meanwhile would save it."""
+    """Delete with uid and resourceVersion preconditions, in case the object has just gained an owner."""
     metadata = obj["metadata"]
     preconditions = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
     return delete(resource, metadata.get("namespace", ""), metadata["name"], preconditions=preconditions, propagationPolicy=policy)
@@ -158,7 +158,7 @@ def _without_owners(resource: str, obj: Object, references: Sequence[Object]) ->
 
 
 def _unblocked(resource: str, obj: Object) -> Request:
-    """Break a circle of owners that wait for each other: this object blocks nobody any more."""
+    """Clear ``blockOwnerDeletion`` on the object's references to break a cycle of foreground deletions."""
     references = [{**reference, "blockOwnerDeletion": False} for reference in obj["metadata"]["ownerReferences"]]
     return _metadata_patch(resource, obj, ownerReferences=references)
 
@@ -169,14 +169,14 @@ def _without_finalizer(resource: str, obj: Object, finalizer: str) -> Request:
 
 
 def _wait_for_dependents(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
-    """Let the object go when no dependent blocks it any more; those that do were told when it began to wait."""
+    """Remove the foregroundDeletion finalizer once no dependent blocks it. The dependents were enqueued when the deletion began."""
     if graph.blocking(obj["metadata"]["uid"]):
         return DONE
     return Result([_without_finalizer(resource, obj, FOREGROUND)])
 
 
 def _orphan(resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
-    """Take the references off all dependents, then let the object go."""
+    """Remove the owner reference from all dependents, then remove the orphan finalizer."""
     if not obj["metadata"].get("deletionTimestamp") or not has_finalizer(obj, ORPHAN):
         return DONE
     dependents = [(kind, view.get(kind, key)) for kind, key in graph.dependents.get(obj["metadata"]["uid"], {})]

@@ -1,7 +1,7 @@
-"""The namespace controller: empties a namespace that is being deleted, Pods first, and lets it go when nothing is left.
+"""The namespace controller: deletes the contents of a terminating namespace, then finalizes it.
 
-Five seconds after it sees the deletion it deletes all Pods and, once they are gone, everything else; what is left is counted in the
-status conditions and looked at again after half its expected time (a Pod's grace, 15 s for finalizers) plus a second.
+Five seconds after seeing the deletion it deletes all Pods and, once they are gone, everything else. Remaining objects are reported in the
+status conditions and rechecked after half their estimated time (the Pods' grace period, or 15 s for finalizers) plus a second.
 
 Upstream: pkg/controller/namespace (namespace_controller.go, deletion/namespaced_resources_deleter.go, deletion/status_condition_utils.go).
 """
@@ -33,7 +33,7 @@ OK_CONDITIONS = (
 
 
 class Remaining(NamedTuple):
-    """What a pass has left: instances by resource, by finalizer, errors, and the seconds until it may be gone."""
+    """What remains after a deletion pass: counts by resource and by finalizer, errors, and the estimated time to completion."""
 
     resources: dict[str, int]
     finalizers: dict[str, int]
@@ -58,7 +58,7 @@ class NamespaceController(ControllerBase):
         self._seen: dict[str, tuple[str, int]] = {}  # name -> the version last seen, and when the next pass is due
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Make a pass when it is due: five seconds after an event about the namespace, or when the last pass said."""
+        """Run a deletion pass when it is due: five seconds after a namespace event, or at the time set by the previous pass."""
         namespace = view.get("namespaces", key)
         if namespace is None or not namespace["metadata"].get("deletionTimestamp"):
             self._seen.pop(key, None)
@@ -83,7 +83,7 @@ def _collection(resource: str, namespace: str) -> Request:
 
 
 class _Pass:
-    """One pass over a namespace: each step gives the requests whose answers the next one needs."""
+    """One deletion pass over a namespace. Each method handles the previous step's response and returns the next requests."""
 
     def __init__(self, namespace: Object, now_ns: int, again: Callable[[int | None], Again], kinds: Sequence[Kind | Known]) -> None:
         self.namespace = namespace
@@ -99,7 +99,7 @@ class _Pass:
         return Burst([_collection(PODS, self.name)], on_success=self.pods_deleted)
 
     def pods_deleted(self, deleted: Object) -> Sequence[Intent]:
-        """See what is left of them."""
+        """List the Pods that remain after the deletion."""
         grace = _grace_seconds(deleted["items"])
         elapsed_ns = self.now_ns - parse_time(self.namespace["metadata"]["deletionTimestamp"])
         self.estimate_seconds = 0 if elapsed_ns >= grace * SECOND else grace
@@ -113,18 +113,18 @@ class _Pass:
         return [deletions, Burst([list_(kind.resource, self.name) for kind in self.kinds], self.rest_left, self.not_served, expected=GONE)]
 
     def not_served(self, error: ApiError) -> Sequence[Intent]:
-        """A custom resource whose definition has gone in the meantime has nothing left."""
+        """Treat a custom resource whose CRD was deleted meanwhile as empty."""
         return self.rest_left({"items": []})
 
     def rest_left(self, left: Object) -> Sequence[Intent]:
-        """Report when the last list is there."""
+        """Collect one list response, and report after the last."""
         self.lists.append(left)
         if len(self.lists) < len(self.kinds):
             return ()
         return self.report(_remaining(list(zip(self.kinds, self.lists, strict=True)), self.name, 0))
 
     def report(self, left: Remaining) -> Sequence[Intent]:
-        """Write the conditions; then finalize, or say when to look again."""
+        """Update the conditions, then finalize the namespace or requeue it."""
         status = {**(self.namespace.get("status") or {}), "conditions": deletion_conditions(self.namespace, left, self.now_ns)}
         done = not left.resources and not left.errors
         follow: list[Intent] = []
@@ -143,7 +143,7 @@ def _grace_seconds(pods: Sequence[Object]) -> int:
 
 
 def _remaining(lists: Sequence[tuple[Kind | Known, Object]], name: str, estimate: int) -> Remaining:
-    """Count what the lists show; without a finalizer and without time to wait for, an instance that is left is an error."""
+    """Count the remaining objects. Objects that remain without a finalizer or a grace period are an error."""
     resources: dict[str, int] = {}
     finalizers: dict[str, int] = {}
     errors = []

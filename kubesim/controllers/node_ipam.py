@@ -1,4 +1,6 @@
-"""Node IPAM: a node that comes without a range of Pod addresses gets one of its own.
+"""The node IPAM controller: allocates a Pod CIDR to each node that has none.
+
+Simulated kubelets register with their own CIDR, so this serves the nodes that clients create.
 
 Upstream: pkg/controller/nodeipam/ipam/range_allocator.go. Kubelets of this project bring their range along; nodes that a client creates do
 not.
@@ -13,12 +15,12 @@ from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Mapper, Result, View, own_key
 from kubesim.types import Object
 
-CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # apart from the ranges that kubelets bring along
+CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of simulated kubelets
 
 
 @looks_at("spec.podCIDR")
 def without_range(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A node that has no range, or is gone."""
+    """Enqueue a node that has no Pod CIDR or was deleted."""
     return own_key(view, old, new) if new is None or not (new.get("spec") or {}).get("podCIDR") else ()
 
 
@@ -41,12 +43,12 @@ class NodeIpamController(ControllerBase):
     def __init__(self, cluster_cidr: str = CLUSTER_CIDR, node_prefix: int = NODE_PREFIX) -> None:
         cluster = network_of(cluster_cidr)
         self._range_count = 2 ** (node_prefix - cluster.prefixlen)
-        self._ranges = cycle(map(str, cluster.subnets(new_prefix=node_prefix)))  # none is made before it is asked for
-        self._given: dict[str, str] = {}  # node -> range, also where the caches do not show it yet
+        self._ranges = cycle(map(str, cluster.subnets(new_prefix=node_prefix)))  # generated lazily
+        self._given: dict[str, str] = {}  # node -> CIDR, including allocations not yet in the cache
         self._taken: set[str] = set()  # those ranges, for membership only
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Give the node the next free range, in a circle: one that was given back rests as long as it can (cidrset.AllocateNext)."""
+        """Allocate the next free CIDR round-robin, so that a released one is reused as late as possible (cidrset.AllocateNext)."""
         node = view.get("nodes", key)
         if node is None:
             self._taken.discard(self._given.pop(key, ""))

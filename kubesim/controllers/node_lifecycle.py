@@ -1,9 +1,9 @@
-"""The node lifecycle controller: a node whose heartbeats stop becomes Unknown; taints follow the conditions.
+"""The node lifecycle controller: marks a node Unknown when its heartbeats stop, and taints nodes by their conditions.
 
-A heartbeat is a renewal of the node's Lease or of its Ready condition. Upstream looks at all nodes every 5 s; here each node is looked at
-when its own deadline has come, at the same 5 s marks, and a standing Lease (ARCHITECTURE.md, Components) has none. NoExecute taints are
-rationed per zone: one per 10 s; fewer when most of a zone is not ready, none when every zone is down. The labels for operating system and
-architecture are kept under their old names, too.
+A heartbeat is a renewal of the node's Lease or Ready condition. Upstream polls all nodes every 5 s. Here each node is requeued for its own
+deadline, aligned to the same 5 s ticks; a lazily renewed Lease (ARCHITECTURE.md, Components) has no deadline. NoExecute taints are
+rate-limited per zone: one node per 10 s, fewer when most of the zone is not ready, and none when every zone is down. The controller also
+syncs the beta OS and architecture labels.
 
 Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go. Left out: taking NoExecute taints back in a total outage.
 """
@@ -48,18 +48,18 @@ UNHEALTHY_NODES_MIN, UNHEALTHY_PERCENT = 3, 55
 
 
 def lease_to_node(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The node of a heartbeat."""
+    """Enqueue the node of a Lease in kube-node-lease."""
     lease = new if new is not None else old
     return (lease["metadata"]["name"],) if lease is not None and lease["metadata"]["namespace"] == LEASE_NAMESPACE else ()
 
 
 class Health(NamedTuple):
-    """What the conditions of a node say."""
+    """A summary of a node's conditions."""
 
     ready: Object | None  # the condition, if there is one
-    status: str  # its status, or nothing
+    status: str  # its status, or ""
     known: Sequence[str]  # the health conditions that are not Unknown yet
-    taints: Sequence[str]  # those that ask for no more Pods
+    taints: Sequence[str]  # keys of the NoSchedule taints that the conditions require
 
 
 def _read(conditions: Sequence[Object]) -> Health:
@@ -82,9 +82,9 @@ def health_of(node: Object) -> Health:
 
 
 def silence_deadline_ns(node: Object, lease: Object | None) -> int | None:
-    """When the node counts as silent if nothing more is heard; None while its Lease stands.
+    """Return when the node becomes Unknown without another heartbeat, or None while its Lease is renewed lazily.
 
-    The first look after a heartbeat sees it, and the first look more than 50 s after that one misses the next.
+    The first monitor tick after a heartbeat observes it, and the first tick more than 50 s after that is the deadline.
     """
     if lease is not None and (lease["metadata"].get("annotations") or {}).get(STANDING_ANNOTATION):
         return None
@@ -113,8 +113,8 @@ class NodeLifecycleController(ControllerBase):
 
     def __init__(self) -> None:
         self._zones = Zones()
-        self._ready: dict[str, str] = {}  # node -> status of Ready when last looked at
-        self._known: dict[str, Object] = {}  # node -> itself when last looked at
+        self._ready: dict[str, str] = {}  # node -> last observed status of Ready
+        self._known: dict[str, Object] = {}  # node -> last observed object
         self._halted: dict[str, None] = {}  # nodes whose eviction only a change of another node can resume
         self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
 
@@ -124,7 +124,7 @@ class NodeLifecycleController(ControllerBase):
         return (*own_key(view, old, new), *halted)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Note a silent node, tell its Pods, bring the taints to what the conditions say."""
+        """Mark a node Unknown after its deadline, mark its Pods unready, and sync its taints and beta labels."""
         node = view.get("nodes", key)
         if node is None:
             self._zones.forget(key)
@@ -154,7 +154,7 @@ class NodeLifecycleController(ControllerBase):
         return Result(intents, wait_ns)
 
     def _on_change(self, key: str, node: Object, status: str, view: View, now_ns: int) -> list[Intent]:
-        """When a node is new: an event. When it stops being ready: an event, and its Pods are not ready either."""
+        """Record an Event for a new node. When a node stops being Ready, record an Event and mark its Pods unready."""
         before = self._ready.get(key)
         self._ready[key] = status
         if before is None:
@@ -173,19 +173,19 @@ class NodeLifecycleController(ControllerBase):
 
         def after(error: ApiError | None) -> Sequence[Intent]:
             if error is not None:
-                self._ready[key] = "True"  # do it again
+                self._ready[key] = "True"  # so that the retry sees the transition again
             return ()
 
         return [Burst(requests, after=after), *intents] if requests else intents
 
     def _taints(self, key: str, node: Object, health: Health, now_ns: int) -> tuple[list[Object] | None, int | None]:
-        """The taints the node should have (None: it has them), and when to ask again for a NoExecute taint."""
+        """Return the node's desired taints (None if unchanged), and the delay before retrying a rate-limited NoExecute taint."""
         spec = node.get("spec") or {}
         known = spec.get("taints") or []
         wanted: dict[tuple[str, str], None] = dict.fromkeys((taint, "NoSchedule") for taint in health.taints)
         if spec.get("unschedulable"):
             wanted[UNSCHEDULABLE, "NoSchedule"] = None
-        if not wanted:  # a node that is well
+        if not wanted:  # a healthy node
             kept = _not_ours(known) if known else known
             return (None if len(kept) == len(known) else kept), None
         no_execute = CONDITION_TAINTS.get(("Ready", health.status))
@@ -203,7 +203,7 @@ class NodeLifecycleController(ControllerBase):
 
 
 def old_labels(node: Object) -> dict[str, str]:
-    """The old labels that a node lacks or has with another value than their successors."""
+    """Return the beta OS and architecture labels that are missing or differ from the stable ones."""
     labels = node["metadata"].get("labels") or {}
     return {old: labels[new] for new, old in OLD_LABELS.items() if new in labels and labels.get(old) != labels[new]}
 
@@ -218,7 +218,7 @@ _not_ours: IdentityMemo[list[Object]] = IdentityMemo(lambda taints: [taint for t
 
 
 def _silenced(node: Object, silent: Sequence[str], now_ns: int) -> Request:
-    """The node with its health conditions Unknown."""
+    """Return the status update that sets the node's health conditions to Unknown."""
     now = format_time(now_ns)
     conditions = []
     for condition in (node.get("status") or {}).get("conditions") or ():
@@ -236,7 +236,7 @@ def _silenced(node: Object, silent: Sequence[str], now_ns: int) -> Request:
 
 
 def _unready(pod: Object, now_ns: int) -> Request | None:
-    """The Pod with its Ready condition False; None when it is not True."""
+    """Return the status update that sets a Pod's Ready condition to False, or None if it is not True."""
     conditions = (pod.get("status") or {}).get("conditions") or []
     for index, condition in enumerate(conditions):
         if condition["type"] == "Ready" and condition["status"] == "True":
@@ -253,7 +253,7 @@ def _taint_request(node: Object, taints: list[Object]) -> Request:
 
 
 class Zones:
-    """How many nodes of each zone are ready, and when the next of a zone may be emptied."""
+    """Per-zone counts of ready nodes, and the rate limit on NoExecute taints."""
 
     def __init__(self) -> None:
         self._node: dict[str, tuple[str, bool]] = {}
@@ -270,13 +270,13 @@ class Zones:
             self._counts.setdefault(zone, [0, 0])[ready] += 1
 
     def forget(self, name: str) -> None:
-        """The node is gone."""
+        """Remove a node from the counts."""
         known = self._node.pop(name, None)
         if known is not None:
             self._counts[known[0]][known[1]] -= 1
 
     def wait_ns(self, name: str, now_ns: int) -> int | None:
-        """None if this node may be tainted NoExecute now (which uses its zone's ration up), else the ns until it may ask again."""
+        """Take a token and return None if the node may be tainted NoExecute now; else return the ns until the next attempt."""
         zone = self._node[name][0]
         interval_ns = self._interval_ns(zone)
         if interval_ns is None:
@@ -292,7 +292,7 @@ class Zones:
         return self._interval_ns(self._node[name][0]) is None
 
     def _interval_ns(self, zone: str) -> int | None:
-        """The time between two nodes of a zone; None for never."""
+        """Return the minimum interval between NoExecute taints in a zone, or None if evictions are stopped."""
         not_ready, ready = self._counts[zone]
         if ready == 0:
             all_down = all(counts[1] == 0 for counts in self._counts.values())

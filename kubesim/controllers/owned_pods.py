@@ -1,9 +1,8 @@
-"""The Pods of each controlling owner, counted: active, ready, available, terminating, and by their labels.
+"""Incrementally updated Pod counts per controlling owner: active, ready, available, terminating, and by label set.
 
-Fed by the difference of every Pod event, so a ReplicaSet of 5,000 Pods that become ready one by one costs the same per Pod
-as one of five. A Pod counts as one of four states; available also needs ``minReadySeconds`` of readiness, which is asked with
-the time, from the sorted instants of becoming ready (kept only once somebody asks). A controller that must know more of its Pods than
-counts keeps a roster of them with the group, and asks which Pods have changed since it last looked.
+A Pod event costs the same in a ReplicaSet of 5,000 Pods as in one of five. Each Pod is in one of four states. Availability also depends on
+``minReadySeconds`` and the time, so it is computed from a sorted list of ready times, built on first use. A controller that needs more than
+counts attaches its own index (``roster``) to the group and updates it from ``take_changes``.
 
 Upstream: pkg/controller/controller_utils.go (IsPodActive, IsPodTerminating, FilterActivePods), pkg/api/v1/pod (IsPodAvailable),
 which count by rescanning.
@@ -24,7 +23,7 @@ from kubesim.types import Object
 
 ACTIVE = (WAITING, READY)
 ENDED = ("Succeeded", "Failed")
-COUNTED_ONLY = ("ReplicaSet", "ReplicationController")  # their controllers look at the counts; the others look at the Pods, too
+COUNTED_ONLY = ("ReplicaSet", "ReplicationController")  # their controllers need only counts, not each Pod change
 EVERYBODY = reduce(or_, OWNED_PODS.values())
 Labels = frozenset[tuple[str, str]]
 
@@ -51,9 +50,9 @@ def ready_since_ns(pod: Object) -> int:
 
 
 class PodGroup(Group):
-    """The Pods of one owner (by uid). ``owner`` is the owner reference; ``states`` maps Pod keys to states, oldest known first.
+    """The Pods of one owner. ``owner`` is the owner reference; ``states`` maps Pod keys to states, in the order first seen.
 
-    ``roster`` belongs to the owner's controller: what it keeps of these Pods, brought up to date by ``take_changes``.
+    ``roster`` is the controller's own index of these Pods, which it updates from ``take_changes``.
     """
 
     __slots__ = ("_pods", "changes", "owner", "owner_key", "roster", "signal")
@@ -62,13 +61,13 @@ class PodGroup(Group):
         super().__init__()
         self.owner = owner
         self.owner_key = f"{namespace}/{owner['name']}"
-        self.signal = OWNED_PODS.get(owner["kind"], 0)  # tells the owner's controller
-        self._pods = pods  # all that there are
+        self.signal = OWNED_PODS.get(owner["kind"], 0)  # the event flag that triggers the owner's controller
+        self._pods = pods  # the whole Pod cache
         self.roster: Any = None
-        self.changes: dict[str, None] | None = None  # keys of Pods that came, changed or went; None while nobody wants to know
+        self.changes: dict[str, None] | None = None  # keys of changed Pods; None until the first ``take_changes``
 
     def take_changes(self) -> Iterable[str]:
-        """The keys of the Pods that came, changed or went since the last call; at the first, of all. O(result). Not for COUNTED_ONLY."""
+        """Return the keys of the Pods changed since the last call, or all on the first. O(result). Not for COUNTED_ONLY kinds."""
         taken, self.changes = self.changes, {}
         return tuple(self.states) if taken is None else taken
 
@@ -113,11 +112,11 @@ class PodGroup(Group):
 
 
 class OwnedPods:
-    """A derived view: PodGroups by owner uid, and the Pods without a controller by namespace and label set.
+    """A derived view: PodGroups by owner uid, and orphan Pods by namespace and label set.
 
-    ``changed`` holds the groups that the Pod event being delivered is about (of a ReplicaSet: whose counts it has changed), ``orphan`` the
-    Pod if it has just appeared or changed its labels without a controller: both for the mappers of that same event, which the signals
-    OWNED_PODS tell, that of the owner's kind or, for an orphan, all.
+    Two attributes describe the Pod event being delivered, for its mappers. ``changed`` holds the affected groups (a ReplicaSet's only if
+    its counts changed). ``orphan`` is the Pod if it is a new or relabelled orphan. The event carries the OWNED_PODS flag of the owner's
+    kind, or of every kind for an orphan.
     """
 
     __slots__ = ("_belonging", "_group_of", "_looked_at", "_pods", "changed", "groups", "orphan", "orphans")
@@ -128,7 +127,7 @@ class OwnedPods:
         self.changed: tuple[PodGroup, ...] = ()
         self.orphan: Object | None = None
         self._group_of: dict[str, PodGroup] = {}
-        self._looked_at: dict[str, PodGroup] = {}  # the same, of those Pods that their controllers look at, too
+        self._looked_at: dict[str, PodGroup] = {}  # the part of ``_group_of`` whose owners are not COUNTED_ONLY
         self._pods = caches.informer("pods")
         self._belonging = self._pods.part("metadata.ownerReferences") | self._pods.part("metadata.labels")
         self._pods.add_keyed_handler(self.on_detail, while_any=self._looked_at)
@@ -156,7 +155,7 @@ class OwnedPods:
         "status.containerStatuses",
     )
     def on_detail(self, key: str, old: Object | None, new: Object | None) -> None:
-        """Tell those who look at their Pods of a change that may count for nothing; ``on_pod`` has the last word."""
+        """Report a Pod change that may leave the counts alone to controllers that track single Pods. ``on_pod`` runs afterwards."""
         group = self._looked_at.get(key)
         if group is not None:
             if group.changes is not None:
@@ -173,9 +172,9 @@ class OwnedPods:
         "status.conditions.Ready=True",
     )
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
-        """Take a change of a Pod into the counts. O(1), O(log n) for owners with minReadySeconds."""
+        """Update the counts for a Pod event. O(1), or O(log n) for owners with minReadySeconds."""
         group = self._group_of.get(key)
-        # The very same list of references is the same owner; equal copies only cost the slow way.
+        # Fast path: owner references and labels are unchanged by identity. Equal copies take the general path, which is only slower.
         if group is not None and old is not None and new is not None and not self._pods.changed & self._belonging:
             if group.move(key, old, new):
                 self.changed, self.orphan = (group,), None
@@ -188,7 +187,7 @@ class OwnedPods:
         else:
             self._join(key, group, old, new)
         now = self._group_of.get(key)
-        # An orphan's finalizer may be one that some controller has left there.
+        # An orphan may still carry a finalizer that a controller has to remove.
         if self.orphan is not None or (now is None and new is not None and "finalizers" in new["metadata"]):
             self._pods.changed |= EVERYBODY
         for each in (group, now):
@@ -196,7 +195,7 @@ class OwnedPods:
                 self._pods.changed |= each.signal
 
     def _join(self, key: str, before: PodGroup | None, old: Object | None, new: Object) -> None:
-        """A Pod is new here, or has no controller, or may have another one, or other labels."""
+        """Add a Pod to its owner's group or to the orphans, when it is new or its owner or labels may have changed."""
         metadata = new["metadata"]
         owner = controller_of(new)
         if before is not None and (owner is None or owner["uid"] != before.owner["uid"]):

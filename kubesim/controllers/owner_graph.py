@@ -1,8 +1,7 @@
-"""Who depends on whom: a derived view of all resources, by owner uid, fed by the difference of every event.
+"""The garbage collector's dependency graph: dependents by owner uid, updated incrementally from all resources' events.
 
-Only objects with owner references are in it. ``touched`` holds the keys of the garbage collector's work that the event being
-delivered gives (signal OWNER_GRAPH): "delete <resource> <key>" to look whether an object should go, "orphan <resource> <key>" to let
-its dependents go.
+It holds only objects with owner references. ``touched`` lists the work keys produced by the event being delivered (flag OWNER_GRAPH):
+"delete <resource> <key>" checks whether to delete an object, and "orphan <resource> <key>" orphans its dependents.
 
 Upstream: pkg/controller/garbagecollector/{graph,graph_builder}.go. Theirs has a node per object and virtual nodes for unseen owners.
 """
@@ -48,7 +47,7 @@ class OwnerGraph:
     def __init__(self, caches: Caches) -> None:
         self.dependents: dict[str, dict[Place, bool]] = {}
         self.touched: list[str] = []
-        # By owner uid the last (reference, namespace) that led to it; nothing has happened to that owner since.
+        # Owner uid -> the last (reference, namespace) that resolved to it. Dropped when the owner is being deleted.
         self._solid: dict[str, tuple[Object, str]] = {}
         self._caches = caches
         self._discovery = caches.derived(Discovery)
@@ -62,7 +61,7 @@ class OwnerGraph:
         informer.add_keyed_handler(self._listener(informer.resource, informer))
 
     def owner_of(self, reference: Object, namespace: str) -> Place | None:
-        """Where a reference points: into the dependent's own namespace, for a namespaced kind.
+        """Resolve an owner reference to (resource, key). A namespaced owner is in the dependent's namespace.
 
         None for an unknown kind, and for a namespaced owner of a cluster-scoped dependent.
         """
@@ -93,7 +92,7 @@ class OwnerGraph:
         return on_change
 
     def _link(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
-        """The references of an object came, changed or went."""
+        """Update the graph after an object's owner references changed."""
         before: Sequence[Object] = (old["metadata"].get("ownerReferences") or ()) if old is not None else ()
         after: Sequence[Object] = (new["metadata"].get("ownerReferences") or ()) if new is not None else ()
         if not before and not after:
@@ -123,7 +122,7 @@ class OwnerGraph:
         """Whether the cache shows the owner, and not in a foreground deletion."""
         place = self.owner_of(reference, namespace)
         if place is None:
-            return True  # nothing to be done about it
+            return True  # an unresolvable reference gives the collector no work
         owner = self._caches.get(*place)
         if owner is None or owner["metadata"]["uid"] != reference["uid"] or is_waiting_for_dependents(owner):
             return False
@@ -138,21 +137,21 @@ class OwnerGraph:
                 del self.dependents[uid]
 
     def _look_at_owner(self, reference: Object, namespace: str) -> None:
-        """A dependent blocks its owner no more: if that is being deleted in the foreground, it may go now."""
+        """Enqueue an owner in foreground deletion after a dependent has stopped blocking it."""
         place = self.owner_of(reference, namespace)
         owner = self._caches.get(*place) if place is not None else None
         if place is not None and owner is not None and owner["metadata"]["uid"] == reference["uid"] and is_waiting_for_dependents(owner):
             self.touched.append(f"delete {place[0]} {place[1]}")
 
     def _gone(self, key: str, old: Object | None) -> None:
-        """An owner is gone: every dependent is looked at."""
+        """Enqueue the dependents of a deleted object."""
         if old is not None:
             self._solid.pop(old["metadata"]["uid"], None)
             for resource, dependent in self.dependents.get(old["metadata"]["uid"], ()):
                 self.touched.append(f"delete {resource} {dependent}")
 
     def _dying(self, resource: str, key: str, old: Object | None, new: Object) -> None:
-        """An object begins to wait for its dependents: to be deleted, or to be orphaned."""
+        """Enqueue the work for an object whose foreground or orphan deletion has just begun."""
         before = old if old is not None and old["metadata"].get("deletionTimestamp") else None
         if has_finalizer(new, FOREGROUND) and (before is None or not has_finalizer(before, FOREGROUND)):
             self.touched.append(f"delete {resource} {key}")
@@ -160,5 +159,3 @@ class OwnerGraph:
                 self.touched.append(f"delete {dependent_resource} {dependent}")
         if has_finalizer(new, ORPHAN) and (before is None or not has_finalizer(before, ORPHAN)):
             self.touched.append(f"orphan {resource} {key}")
-
-

@@ -1,11 +1,11 @@
-"""The binder: brings claims and volumes together, one to one, and says what becomes of a volume whose claim is gone.
+"""The PersistentVolume controller: binds PVCs to PVs one to one, and reclaims PVs whose claim was deleted.
 
-Keys are ``claim namespace/name`` and ``volume name``. A binding is four writes, each of which can be the last one before a crash: the
-volume gets ``claimRef``, then its phase; the claim gets ``volumeName``, then its phase. The volume's ``claimRef`` comes first and carries
-the claim's uid, so a volume never serves two claims.
+Keys are ``claim namespace/name`` and ``volume name``. Binding takes four writes and survives a crash after any of them: the PV's
+``claimRef``, its phase, the PVC's ``volumeName``, its phase. ``claimRef`` is written first and includes the claim's uid, so a PV is never
+bound to two claims.
 
-Upstream: pkg/controller/volume/persistentvolume/pv_controller.go. Left out: the resync every 15 s (a change of a volume or class looks at
-the claims that wait), the recycler, in-tree provisioners and deleters but that of host paths below /tmp.
+Upstream: pkg/controller/volume/persistentvolume/pv_controller.go. Not modelled: the 15 s resync (PV and class events enqueue pending claims
+instead), the recycler, and in-tree provisioners and deleters, except the deleter of host paths under /tmp.
 """
 
 import re
@@ -60,7 +60,7 @@ def claim_of_volume(volume: Object) -> tuple[str, ...]:
 
 
 def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The claim, and the volume that it has or had."""
+    """Enqueue a PVC and the PV that it names."""
     claim = new if new is not None else old
     if claim is None:
         return ()
@@ -70,7 +70,7 @@ def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterabl
 
 
 def volume_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The volume, its claim, and the claims that may want it."""
+    """Enqueue a PV and its claim or, if it is Available, the unbound claims of its class."""
     volume = new if new is not None else old
     if volume is None:
         return ()
@@ -84,7 +84,7 @@ def volume_to_keys(view: View, old: Object | None, new: Object | None) -> Iterab
 
 
 def class_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The claims that wait for a class, and for one that has become the default those that named none."""
+    """Enqueue the unbound claims of a new class, and the claims without a class when one becomes the default."""
     if new is None:
         return ()
     names = [new["metadata"]["name"]] if old is None else []
@@ -123,7 +123,7 @@ class PersistentVolumeBinder(ControllerBase):
 
 
 def sync_unbound_claim(claim: Object, view: View) -> Sequence[Intent]:
-    """A claim without a volume: find one, have one made, or wait."""
+    """Sync an unbound PVC: bind it to a matching PV, request provisioning, or leave it Pending."""
     name = claim["spec"].get("volumeName")
     if not name:
         return _find_volume(claim, view)
@@ -200,7 +200,7 @@ def _provision(claim: Object, provisioner: str) -> Sequence[Intent]:
 
 
 def sync_bound_claim(claim: Object, view: View) -> Sequence[Intent]:
-    """A claim that was bound: keep it so, or say that its volume is lost."""
+    """Sync a bound PVC: repair the binding, or mark the claim Lost."""
     name = claim["spec"].get("volumeName")
     if not name:
         return _lost(claim, "ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!")
@@ -219,7 +219,7 @@ def _lost(claim: Object, reason: str, message: str) -> Sequence[Intent]:
 
 
 def bind(volume: Object, claim: Object) -> Sequence[Intent]:
-    """The four writes of a binding, each on the answer of the one before; those that are done already are left out."""
+    """Return the four writes of a binding, each sent after the previous one succeeds. Completed steps are skipped."""
 
     def claim_status(stored: Object) -> Sequence[Intent]:
         return _claim_phase(stored, "Bound", volume)
@@ -265,7 +265,7 @@ def _with_volume(claim: Object, volume: Object) -> Object:
 
 
 def _claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Intent]:
-    """The update of a claim's status, if it says something else."""
+    """Return the PVC's status update, if the status changed."""
     status = {**(claim.get("status") or {}), "phase": phase}
     if volume is None:
         if phase == "Pending":
@@ -273,7 +273,7 @@ def _claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Inten
             status.pop("capacity", None)
     else:
         status["accessModes"] = volume["spec"].get("accessModes")
-        if (claim.get("status") or {}).get("phase") != phase:  # later it may differ on purpose: the file system is yet to grow
+        if (claim.get("status") or {}).get("phase") != phase:  # once bound, capacity may lag behind the PV's during a resize
             status["capacity"] = volume["spec"].get("capacity")
     return [] if status == claim.get("status") else [update(CLAIMS, {**claim, "status": status}, "status")]
 
@@ -282,7 +282,7 @@ def _claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Inten
 
 
 def sync_volume(volume: Object, view: View) -> Sequence[Intent]:
-    """A volume is available, bound, or released and reclaimed."""
+    """Sync a PV: mark it Available, Bound or Released, and reclaim a released one."""
     reference = volume["spec"].get("claimRef")
     if reference is None or not reference.get("uid"):
         return _volume_phase(volume, "Available", "")
@@ -296,7 +296,7 @@ def sync_volume(volume: Object, view: View) -> Sequence[Intent]:
         return _reclaim(volume)
     name = claim["spec"].get("volumeName")
     if not name:
-        return ()  # the claim's own sync goes on with it
+        return ()  # the claim's sync completes the binding
     if name == volume["metadata"]["name"]:
         return _volume_phase(volume, "Bound", "")
     if PROVISIONED_BY in annotations_of(volume) and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
@@ -305,7 +305,7 @@ def sync_volume(volume: Object, view: View) -> Sequence[Intent]:
 
 
 def _unbind(volume: Object) -> Sequence[Intent]:
-    """Give back a volume whose claim is bound elsewhere; a reservation that a user made stays, without the uid."""
+    """Unbind a PV whose claim is bound to another PV. A ``claimRef`` that a user set is kept, without the uid."""
     annotations, spec = annotations_of(volume), {**volume["spec"]}
     metadata = {**volume["metadata"]}
     if BOUND_BY_CONTROLLER in annotations:
@@ -317,7 +317,7 @@ def _unbind(volume: Object) -> Sequence[Intent]:
 
 
 def _reclaim(volume: Object) -> Sequence[Intent]:
-    """What the reclaim policy says about a released volume; a volume that a driver made is its driver's to delete."""
+    """Apply a released PV's reclaim policy. CSI and dynamically provisioned volumes are left to their provisioner."""
     policy = volume["spec"].get("persistentVolumeReclaimPolicy")
     if (
         policy != "Delete"
@@ -338,7 +338,7 @@ def _reclaim(volume: Object) -> Sequence[Intent]:
 
 
 def _volume_phase(volume: Object, phase: str, message: str) -> list[Request]:
-    """The update of a volume's status, if it says something else."""
+    """Return the PV's status update, if the phase changed."""
     status = {key: value for key, value in (volume.get("status") or {}).items() if key != "message"}
     if status.get("phase") == phase:
         return []

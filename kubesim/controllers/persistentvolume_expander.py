@@ -1,6 +1,6 @@
-"""The volume expander of kube-controller-manager: says of a claim that wants more that somebody else will see to it.
+"""The volume expand controller: records an Event that a PVC waits for an external resizer. With CSI, that is all it does.
 
-Upstream: pkg/controller/volume/expand (expand_controller.go), which since CSI has nothing else left to do.
+Upstream: pkg/controller/volume/expand (expand_controller.go).
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,13 +15,13 @@ from kubesim.types import Object
 
 
 def has_bytes(claim: Object) -> int:
-    """The bytes that a claim has, by its status."""
+    """Return a PVC's ``status.capacity`` in bytes."""
     return quantity.value(((claim.get("status") or {}).get("capacity") or {}).get("storage", "0"))
 
 
 @looks_at("spec.resources")
 def grown(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A bound claim that asks for more than it has."""
+    """Enqueue a bound PVC that requests more than its capacity."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= has_bytes(new):
         return ()
     return (key_of(new),)
@@ -37,7 +37,7 @@ class PersistentVolumeExpander(ControllerBase):
     watches: Mapping[str, Mapper] = {CLAIMS: grown, VOLUMES: nobody}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Say who expands the volume."""
+        """Record the ExternalExpanding Event."""
         claim = view.get(CLAIMS, key)
         volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
         if claim is None or volume is None or size_of(claim) <= has_bytes(claim):

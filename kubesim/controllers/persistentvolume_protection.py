@@ -1,4 +1,7 @@
-"""The protection controller of volumes: a volume stays while it is bound. Upstream: pkg/controller/volume/pvprotection."""
+"""The PV protection controller: a finalizer keeps a bound PersistentVolume from being deleted.
+
+Upstream: pkg/controller/volume/pvprotection.
+"""
 
 from collections.abc import Mapping
 
@@ -19,7 +22,7 @@ class VolumeProtectionController(ControllerBase):
     watches: Mapping[str, Mapper] = {VOLUMES: own_key}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Put the finalizer on, or take it off."""
+        """Add the finalizer, or remove it from a terminating PV that is not bound."""
         volume = view.get(VOLUMES, key)
         if volume is None:
             return DONE

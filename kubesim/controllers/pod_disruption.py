@@ -1,4 +1,4 @@
-"""How a controller of the control plane ends a Pod: a condition DisruptionTarget that says who and why, then the delete.
+"""Pod deletion by a controller: set the DisruptionTarget condition, then delete the Pod.
 
 Upstream: pkg/controller/podgc, pkg/controller/tainteviction, pkg/util/pod (PatchPodStatus).
 """
@@ -12,9 +12,9 @@ from kubesim.types import Object
 
 
 def disruption_requests(pod: Object, reason: str, message: str, now_ns: int, *, fail: bool = False, **options: Any) -> list[Request]:
-    """The status patch (also phase Failed, with ``fail``) if it is not there yet, and the delete with its options.
+    """Return the status patch, if needed, and the delete request with ``options``.
 
-    Without a reason there is no condition: nothing was disrupted.
+    ``fail`` also sets the phase to Failed. An empty ``reason`` sets no condition.
     """
     metadata, status = pod["metadata"], pod.get("status") or {}
     namespace, name = metadata["namespace"], metadata["name"]

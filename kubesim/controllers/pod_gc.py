@@ -1,9 +1,10 @@
-"""The Pod garbage collector: Pods of nodes that no longer exist, Pods that ended and are too many, dying Pods that will never end.
+"""The Pod garbage collector.
 
-The last are on a node that is not ready, and of which somebody says by the taint ``out-of-service`` that it will not come back.
+It deletes Pods bound to deleted nodes, terminal Pods above the threshold, and terminating Pods that no kubelet will finish: unscheduled
+ones, and those on a node that is not ready and has the ``out-of-service`` taint.
 
-Upstream looks every 20 s; a node must have been missing for 40 s and be unknown to the apiserver before its Pods are failed and deleted.
-Here a look is taken at the same marks, only when there is something to see.
+A node must be missing for 40 s, confirmed by a live GET, before its Pods are failed and deleted. Upstream polls every 20 s; here work runs
+at the same ticks, but only when an event has produced some.
 
 Upstream: pkg/controller/podgc/gc_controller.go.
 """
@@ -29,7 +30,7 @@ OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
 def is_out_of_service(node: Object | None) -> bool:
-    """Whether the Pods of a node will never be heard of again."""
+    """Whether a node is not ready and has the out-of-service taint."""
     if node is None or not node["spec"].get("taints"):
         return False
     return any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"]["taints"]) and not is_true(node, "Ready")
@@ -37,7 +38,7 @@ def is_out_of_service(node: Object | None) -> bool:
 
 @looks_at("spec.taints")
 def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A node that went or came back, or went out of service."""
+    """Enqueue a node that was added, deleted or marked out of service."""
     if old is not None and new is not None:
         return (f"service {new['metadata']['name']}",) if is_out_of_service(new) else ()
     name = (new if new is not None else old or {})["metadata"]["name"]
@@ -46,7 +47,7 @@ def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[
 
 @told_by(PODS_BY_NODE)
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Pod on a node that is not there, a dying Pod that never ran, or one ended Pod too many."""
+    """Enqueue the work that a Pod causes: its node is missing or out of service, it terminates unscheduled, or too many are terminal."""
     if new is None:
         return ()
     metadata, name = new["metadata"], new["spec"].get("nodeName")
@@ -73,10 +74,10 @@ class PodGarbageCollector(ControllerBase):
     derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
-        self._missing_ns: dict[str, int] = {}  # node -> the look that missed it first
+        self._missing_ns: dict[str, int] = {}  # node -> the tick at which it was first missing
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Wait for the next look, then do what there is to do."""
+        """Wait for the next 20 s tick, or the end of a missing node's quarantine, then delete the Pods."""
         what, _, name = key.partition(" ")
         if what == "node" and (view.get("nodes", name) is not None or not list(view.derived(PodsByNode).on(name))):
             self._missing_ns.pop(name, None)
@@ -93,7 +94,7 @@ class PodGarbageCollector(ControllerBase):
         return Result(_ended(view) if what == ENDED_KEY else _never_ran(name, view, now_ns))
 
     def _orphaned(self, node: str, view: View, now_ns: int) -> Intent:
-        """Ask the apiserver for the node; without it, fail and delete its Pods."""
+        """GET the node and, if it is NotFound, fail and delete its Pods."""
 
         def missing(_: ApiError) -> Sequence[Intent]:
             self._missing_ns.pop(node, None)  # Pods that replace these get a quarantine of their own
@@ -132,7 +133,7 @@ def _never_ran(key: str, view: View, now_ns: int) -> list[Intent]:
 
 
 def _out_of_service(node: str, view: View, now_ns: int) -> list[Intent]:
-    """End the dying Pods of a node for good."""
+    """Fail and force-delete the terminating Pods of an out-of-service node."""
     if not is_out_of_service(view.get("nodes", node)):
         return []
     pods = [view.get("pods", key) for key in view.derived(PodsByNode).on(node)]

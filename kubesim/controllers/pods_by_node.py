@@ -10,15 +10,15 @@ from kubesim.controllers.owned_pods import ENDED
 from kubesim.controllers.view import PODS_BY_NODE, Caches
 from kubesim.types import Object
 
-ENDED_MAX = 12_500  # of all Pods that have ended; more are too many
+ENDED_MAX = 12_500  # --terminated-pod-gc-threshold
 NOTHING: dict[str, None] = {}
 
 
 class PodsByNode:
-    """Keys only, in the order first seen; the objects are in the cache. O(1) per event.
+    """Pod keys by node, in the order first seen. O(1) per event.
 
-    The signal PODS_BY_NODE says that there may be something to do about a Pod: its node is missing or tainted, or it goes without ever
-    having had one, or too many have ended. Nearly all Pods live and go without it.
+    A Pod event gets the PODS_BY_NODE flag if the Pod's node is missing or tainted, it is terminating while unscheduled, or too many Pods
+    are terminal. Most events do not, and skip the mappers that wait for the flag.
     """
 
     __slots__ = ("_nodes", "_on", "_pods", "ended")
@@ -36,7 +36,7 @@ class PodsByNode:
 
     @looks_at("spec", "status.phase=Succeeded|Failed", "metadata.deletionTimestamp")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
-        """Take a change of a Pod in."""
+        """Update the indexes for a Pod event."""
         before = old["spec"].get("nodeName") if old is not None else None
         after = new["spec"].get("nodeName") if new is not None else None
         if before != after:

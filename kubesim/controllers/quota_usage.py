@@ -1,7 +1,7 @@
-"""What the objects of a namespace use of each of its quotas: a derived view, kept by difference.
+"""Incrementally updated usage of each ResourceQuota.
 
-An account is opened, with one pass over the namespace, when a quota is first asked about. After that a count looks at the objects
-that changed since the last one, and at the Pods that have outlived their grace since.
+The first query of a quota scans its namespace. Later ones examine only the objects changed since, and terminating Pods whose grace period
+has expired.
 
 Upstream: apiserver/pkg/quota/v1/generic (CalculateUsageStats), which sums up all of them each time.
 """
@@ -26,18 +26,18 @@ class Account:
     def __init__(self, keys: Iterable[str]) -> None:
         self.changed = dict.fromkeys(keys)
         self.ending: list[tuple[int, str]] = []  # a heap: until when a Pod that is being deleted counts, and its key
-        self._booked: dict[str, Usage] = {}  # by the key of the object
-        self._amounts: Counter[tuple[str, str]] = Counter()  # (name, format) -> nanos; a sum is written like its first part
+        self._booked: dict[str, Usage] = {}  # object key -> its usage
+        self._amounts: Counter[tuple[str, str]] = Counter()  # (name, quantity format) -> nanos; a sum prints in its first term's format
 
     def take_changed(self, now_ns: int) -> Iterable[str]:
-        """The keys of the objects that may use something else than at the last call."""
+        """Return the keys of the objects whose usage may have changed since the last call."""
         changed, self.changed = self.changed, {}
         while self.ending and self.ending[0][0] < now_ns:
             changed[heappop(self.ending)[1]] = None
         return changed
 
     def book(self, key: str, usage: Usage) -> None:
-        """Put what an object uses in the place of what it used."""
+        """Replace an object's recorded usage."""
         before = self._booked.pop(key, {})
         if usage:
             self._booked[key] = usage
@@ -49,13 +49,13 @@ class Account:
                     del self._amounts[name, format_]
 
     def add_to(self, total: Usage) -> None:
-        """Raise the sums by all that is booked."""
+        """Add this account's usage to ``total``."""
         for (name, format_), nanos in self._amounts.items():
             total[name] = quantity.add(total[name], quantity.format_quantity(nanos, format_))
 
 
 class QuotaUsage:
-    """The derived view."""
+    """A derived view with one Account per quota and resource."""
 
     __slots__ = ("_accounts", "_caches")
 
@@ -65,7 +65,7 @@ class QuotaUsage:
         caches.informer(RESOURCE).add_keyed_handler(self._on_quota)
 
     def used(self, quota: Object, resources: Iterable[str], now_ns: int) -> Usage:
-        """What the objects of some resources use of all that a quota of the caches limits. O(objects that changed)."""
+        """Return a cached quota's usage by the objects of ``resources``. O(objects that changed)."""
         total: Usage = dict.fromkeys(quota["spec"].get("hard") or (), "0")
         for resource in resources:
             account = self._account(resource, quota["metadata"]["namespace"], quota["metadata"]["name"])
@@ -98,7 +98,7 @@ class QuotaUsage:
 
     @looks_at("spec")
     def _on_quota(self, key: str, old: Object | None, new: Object | None) -> None:
-        """The accounts of a quota that is gone, or limits something else, are closed."""
+        """Drop the accounts of a quota that was deleted or whose spec changed."""
         if old is None or (new is not None and old["spec"] == new["spec"]):
             return
         namespace, _, name = key.partition("/")

@@ -1,4 +1,4 @@
-"""A ration of writes: so many per second, and a few at once. Upstream's client-side rate limit, as a pure count of time.
+"""A token bucket rate limiter in virtual time, like client-go's QPS and burst limit.
 
 Upstream: client-go/util/flowcontrol/throttle.go (a token bucket, whose reservations are kept in order).
 """
@@ -7,7 +7,7 @@ from kubesim.kernel.time import SECOND
 
 
 class Ration:
-    """``per_second`` writes a second on average, ``burst`` at once. A reservation is never refused, it only comes later."""
+    """A rate limiter of ``per_second`` writes with a ``burst``. A reservation is delayed, never refused."""
 
     __slots__ = ("_burst_ns", "_due_ns", "_each_ns")
 
@@ -19,10 +19,10 @@ class Ration:
         self._due_ns = 0  # when everything reserved so far would be paid for at the average rate
 
     def reserve(self, count: int, now_ns: int) -> int:
-        """Take ``count`` writes; the ns until the last one may be sent (0: at once).
+        """Reserve ``count`` writes and return the ns until the last one may be sent.
 
-        >>> ration = Ration(per_second=10, burst=2)
-        >>> [ration.reserve(1, 0) // 1_000_000 for _ in range(4)]
+        >>> limiter = Ration(per_second=10, burst=2)
+        >>> [limiter.reserve(1, 0) // 1_000_000 for _ in range(4)]
         [0, 0, 100, 200]
         """
         self._due_ns = max(self._due_ns, now_ns) + count * self._each_ns

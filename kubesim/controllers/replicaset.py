@@ -1,8 +1,8 @@
-"""The ReplicaSet controller: as many active Pods as asked for, of one template; its status counts them.
+"""The ReplicaSet controller: keeps ``spec.replicas`` active Pods and counts them in the status.
 
-Creates in slow start and deletes by rank, at most 500 at a time; adopts matching orphans after a live look at the ReplicaSet, releases
-Pods that no longer match. Never rescans its Pods to count them (``owned_pods.py``): only to choose what to delete. All Pods of
-a ReplicaSet share the dicts of its template and the list of their owner reference.
+It creates Pods with slow start and deletes them by rank, at most 500 per sync. It adopts matching orphans, after a live GET of the
+ReplicaSet, and releases Pods that no longer match. Counts come from ``owned_pods.py``; Pods are scanned only to choose which to delete. All
+Pods of a ReplicaSet share its template's dicts and one list of owner references.
 
 Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go). Adoption and release are a reconcile of their own.
 """
@@ -39,7 +39,7 @@ def by_controller(obj: Object) -> tuple[str, ...]:
 
 
 def pod_mapper(kind: str, resource: str, selector_of: SelectorOf) -> Mapper:
-    """The mapper of Pod events to the owners of ``kind`` that they are about, and to those that may want a new orphan."""
+    """Return a mapper that enqueues a changed Pod's owner of ``kind``, or the owners that may adopt a new orphan."""
 
     @told_by(OWNED_PODS[kind])
     def to_owners(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -70,7 +70,7 @@ class ReplicaSetController(ControllerBase):
     name = "replicaset-controller"
     resource = RESOURCE
     selector_of: SelectorOf = staticmethod(selector_of)
-    has_terminating = True  # whether the status tells how many Pods are being deleted
+    has_terminating = True  # whether the status has ``terminatingReplicas``
     watches: Mapping[str, Mapper] = {RESOURCE: own_key, "pods": pod_mapper("ReplicaSet", RESOURCE, selector_of)}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"controller": by_controller}}
     derives: Sequence[Callable[[Any], Any]] = (OwnedPods,)
@@ -114,7 +114,7 @@ class ReplicaSetController(ControllerBase):
         return Result([Burst(requests, None, on_failure, after, event=event)], wait_ns)
 
     def _create_request(self, replica_set: Object) -> Request:
-        """The request that makes one more Pod: the same record for every Pod of this template."""
+        """Return the Pod create request, which is cached and reused for every Pod of the template."""
         template = replica_set["spec"]["template"]
         uid = replica_set["metadata"]["uid"]
         known = self._pod_of.get(uid)
@@ -162,7 +162,7 @@ def _adoptions(resource: str, replica_set: Object, orphans: list[Object]) -> lis
 
 
 def _deletes(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:
-    """Delete requests for ``count`` Pods, those that are missed least first."""
+    """Return delete requests for the first ``count`` Pods in deletion order."""
     active = [pod for key, state in group.states.items() if state in ACTIVE and (pod := view.get("pods", key)) is not None]
     chosen = pods_to_delete(active, count, _related_on_node(replica_set, view) if count < len(active) else {}, now_ns)
     return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in chosen]

@@ -1,7 +1,6 @@
-"""The resource claim controller, as Pods see it: each claim that a Pod wants from a template is made, and its name noted in the status.
+"""The Pod half of the ResourceClaim controller: creates claims from templates and records their names in the Pod's status.
 
-A Pod's claim belongs to it and goes with it. What claims themselves need (reservations of Pods that have ended) is
-``resource_claim_reservations``.
+The Pod owns these claims. ``resource_claim_reservations`` is the other half, which releases claims.
 
 Upstream: pkg/controller/resourceclaim/controller.go (syncPod, handleClaim).
 """
@@ -42,7 +41,7 @@ def pod_of_claim(claim: Object) -> tuple[str, ...]:
 @only_for("resourceClaims")
 @looks_at()
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Pod that wants claims from templates."""
+    """Enqueue a Pod that refers to ResourceClaimTemplates."""
     return (key_of(new),) if new is not None and new["spec"].get("resourceClaims") and templates_of_pod(new) else ()
 
 
@@ -53,7 +52,7 @@ def template_to_pods(view: View, old: Object | None, new: Object | None) -> Iter
 
 @looks_at()
 def claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Pod of a claim that is gone, or has come."""
+    """Enqueue the owning Pod when a claim is created or deleted."""
     obj = new if new is not None else old
     return pod_of_claim(obj) if obj is not None and (old is None or new is None) else ()
 
@@ -68,7 +67,7 @@ class ResourceClaimController(ControllerBase):
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"template": templates_of_pod}, CLAIMS: {"pod": pod_of_claim}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Make what is missing; note the names of what is there."""
+        """Create the Pod's missing claims, and record existing ones in ``status.resourceClaimStatuses``."""
         pod = view.get("pods", key)
         if pod is None or pod["metadata"].get("deletionTimestamp") or (pod.get("status") or {}).get("phase") in ENDED:
             return DONE

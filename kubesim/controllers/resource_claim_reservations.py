@@ -1,7 +1,6 @@
-"""The resource claim controller, as claims see it: Pods that have ended, are gone or were replaced give up their reservations.
+"""The claim half of the ResourceClaim controller: removes the reservations of terminal, deleted or replaced Pods.
 
-A claim that nobody has reserved loses its allocation, so that another node can have its devices, and then its protection; one that was made
-for a Pod that has ended is deleted.
+An unreserved claim is deallocated, which frees its devices, and then loses its finalizer. A claim generated for a terminal Pod is deleted.
 
 Upstream: pkg/controller/resourceclaim/controller.go (syncClaim).
 """
@@ -54,7 +53,7 @@ class ResourceClaimReservations(ControllerBase):
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Take back what nobody uses."""
+        """Take the next step: drop stale reservations and deallocate, remove the finalizer, or delete a generated claim."""
         claim = view.get(CLAIMS, key)
         if claim is None:
             return DONE

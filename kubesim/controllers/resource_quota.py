@@ -1,8 +1,8 @@
-"""The ResourceQuota controller: counts what is used of every quota, from the caches.
+"""The ResourceQuota controller: recalculates each quota's ``status.used`` from the caches.
 
-Admission charges creates (``apiserver/quota.py``); this controller counts anew when a quota comes or changes, when something that a quota
-counts is deleted, ends or changes its type, and five minutes after a charge: what was charged may have failed in the end. O(objects that
-changed since: ``quota_usage.py``), and nothing where there is no quota.
+Admission charges creates (``apiserver/quota.py``). This controller recalculates when a quota is created or changed, when a counted object
+is deleted, finishes or changes its spec, and five minutes after a charge, since the charged request may have failed. The cost is O(changed
+objects), see ``quota_usage.py``, and zero without quotas.
 
 Upstream: pkg/controller/resourcequota (resource_quota_controller.go, resource_quota_monitor.go).
 """
@@ -29,7 +29,7 @@ IGNORED = frozenset(("events",))
 CLAIMS, SERVICES = "persistentvolumeclaims", "services"
 QUOTA_SHAPES_MAX = 256
 RESYNC_NS = 5 * MINUTE
-CHARGED = "charged "  # the prefix of keys that stand for a quota whose usage somebody has raised
+CHARGED = "charged "  # key prefix for the delayed recalculation after a status change
 
 
 def counted_resources() -> list[str]:
@@ -61,9 +61,9 @@ def _changes_usage(resource: str, old: Object, new: Object) -> bool:
 
 
 def on_quota(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A quota that came, went or wants something else; or one that was charged, for which there is time.
+    """Enqueue a quota at once if it was created, deleted or its limits changed, and with a delay otherwise.
 
-    A count from caches that have yet to see what was just charged would give it back.
+    Recalculating right after an admission charge would undo it, because the cache does not have the new object yet.
     """
     if old is not None and new is not None and old["spec"].get("hard") == new["spec"].get("hard"):
         return [f"{CHARGED}{key}" for key in own_key(view, old, new)]
@@ -82,14 +82,14 @@ class ResourceQuotaController(ControllerBase):
     watches: Mapping[str, Mapper] = {name: mapper_of(name) for name in counted} | {RESOURCE: on_quota}
 
     def __init__(self) -> None:
-        self._due_ns: dict[str, int] = {}  # when a charged quota is counted
+        self._due_ns: dict[str, int] = {}  # key -> time of its delayed recalculation
 
     def custom(self, resource: str) -> Mapper:
         """Custom resources are counted by ``count/<plural>.<group>``."""
         return mapper_of(resource)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Count, and write what differs; what was charged waits for its time."""
+        """Recalculate the usage and update the status if it changed. A CHARGED key first waits for the resync period."""
         if key.startswith(CHARGED):
             due_ns = self._due_ns.setdefault(key, now_ns + RESYNC_NS)
             if now_ns < due_ns:
@@ -109,7 +109,7 @@ class ResourceQuotaController(ControllerBase):
 
 @lru_cache(QUOTA_SHAPES_MAX)
 def _limited(resources: tuple[str, ...], names: tuple[str, ...]) -> list[str]:
-    """The resources of which a quota with these names may count something."""
+    """Return the resources whose objects may count towards these quota names."""
     return [resource for resource in resources if any(_is_about(name, resource) for name in names)]
 
 

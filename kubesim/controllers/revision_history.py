@@ -1,7 +1,7 @@
-"""ControllerRevisions: the templates that a StatefulSet or DaemonSet has had, numbered; shared by both controllers.
+"""ControllerRevision helpers shared by the StatefulSet and DaemonSet controllers.
 
-A revision's data is a patch that puts the template back; its name ends in a hash of it. An older revision that is wanted again gets the
-next number instead of a copy. Decisions and objects as data; nothing is sent here.
+A revision's data is a patch that restores a Pod template, and its name ends in a hash of that data. Returning to an older template
+renumbers its revision instead of copying it. This module makes no API calls.
 
 Upstream: pkg/controller/history/controller_history.go, getPatch of both controllers.
 """
@@ -28,7 +28,7 @@ Plain = dict[str, Any]
 
 @looks_at("metadata.ownerReferences")
 def orphans_by_namespace(obj: Object) -> tuple[str, ...]:
-    """Index function: the namespace of an object (a revision, a ReplicaSet) that nobody controls."""
+    """Index function: the namespace of an object that has no controller."""
     return () if controller_uid_of(obj) else (obj["metadata"]["namespace"],)
 
 
@@ -38,7 +38,7 @@ def patch_of(owner: Object) -> Object:
 
 
 def template_of(revision: Object) -> Object:
-    """The template that a revision puts back."""
+    """Return the Pod template stored in a revision."""
     template = revision["data"]["spec"]["template"]
     return {key: value for key, value in template.items() if key != "$patch"}
 
@@ -54,7 +54,7 @@ def next_number(revisions: Sequence[Object]) -> int:
 
 
 def data_hash(data: Object, collision_count: int | None) -> str:
-    """The hash of a revision's data, other for every collision."""
+    """Hash a revision's data together with the collision count."""
     text = orjson.dumps(data, option=orjson.OPT_SORT_KEYS)
     if collision_count is not None:
         text += str(collision_count).encode()
@@ -82,7 +82,7 @@ def equal(revisions: Iterable[Object], data: Object) -> list[Object]:
 
 
 class PatchMemo:
-    """``patch_of`` remembered by the identity of the template, per owner: an unchanged template is compared once."""
+    """Caches each owner's current revision, so that an unchanged template is compared with the revisions only once."""
 
     __slots__ = ("_known",)
 
@@ -90,7 +90,7 @@ class PatchMemo:
         self._known: dict[str, tuple[Object, Sequence[Object], Object | None]] = {}
 
     def current(self, owner: Object, revisions: Sequence[Object], find: Callable[[], Object | None]) -> Object | None:
-        """What ``find()`` gave for the same template and the same revisions, or gives now."""
+        """Return ``find()``, cached for as long as the template and the revisions are the same objects."""
         uid = owner["metadata"]["uid"]
         known = self._known.get(uid)
         template = owner["spec"]["template"]

@@ -1,4 +1,4 @@
-"""The root CA publisher: every active namespace has a ConfigMap with the certificate that the apiserver's is signed by.
+"""The root CA publisher: keeps the kube-root-ca.crt ConfigMap, with the apiserver's CA bundle, in every active namespace.
 
 Upstream: pkg/controller/certificates/rootcacertpublisher/publisher.go.
 """
@@ -15,7 +15,7 @@ DESCRIPTION = (
     "kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes clusters."
 )
 ANNOTATIONS = {"kubernetes.io/description": DESCRIPTION}
-# In process there is no TLS, so there is no certificate; what serves HTTPS passes its own.
+# A placeholder, since there is no TLS in process. An HTTPS server passes its real CA certificate.
 ROOT_CA = "-----BEGIN CERTIFICATE-----\na2luZCBvZiBhIGNlcnRpZmljYXRl\n-----END CERTIFICATE-----\n"
 
 
@@ -36,10 +36,10 @@ class RootCaPublisher(ControllerBase):
 
     def __init__(self, root_ca: str = ROOT_CA) -> None:
         self.data = {"ca.crt": root_ca}
-        self.is_only_publisher = True  # servers that share an etcd may have different authorities, and must not undo each other
+        self.is_only_publisher = True  # servers that share an etcd may have different CAs and must not overwrite each other
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Create the ConfigMap, or put back what it should say."""
+        """Create the ConfigMap, or restore its contents."""
         namespace = view.get("namespaces", key)
         if namespace is None or (namespace.get("status") or {}).get("phase") == "Terminating":
             return DONE

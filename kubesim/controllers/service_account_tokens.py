@@ -1,4 +1,6 @@
-"""The token controller: a Secret of type service-account-token gets its token, and goes when its ServiceAccount goes.
+"""The token controller: populates service-account-token Secrets, and deletes them with their ServiceAccount.
+
+In process, tokens are never verified, so the signature is a placeholder. A served cluster signs them with its key.
 
 Upstream: pkg/controller/serviceaccount/tokens_controller.go. In process nobody authenticates with a token, so its signature is a
 placeholder; a served cluster signs it with its key.
@@ -31,7 +33,7 @@ def account_of(secret: Object) -> tuple[str, ...]:
 
 
 def account_to_secrets(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The token Secrets of an account that came or went."""
+    """Enqueue the token Secrets of a ServiceAccount that was created or deleted."""
     if old is not None and new is not None:
         return ()
     account = new if new is not None else old
@@ -52,7 +54,7 @@ class TokensController(ControllerBase):
         self.sign: Callable[[Object], str] = _placeholder_token
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Delete a Secret whose account is not there, or another one; complete one whose is."""
+        """Delete a token Secret whose ServiceAccount is missing or has another uid; else fill in its missing data."""
         secret = view.get("secrets", key)
         if secret is None or secret.get("type") != TYPE or secret["metadata"].get("deletionTimestamp"):
             return DONE

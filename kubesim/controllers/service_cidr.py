@@ -1,4 +1,4 @@
-"""The ranges of Service addresses: each says that it is ready, and stays as long as an address would be left without a range.
+"""The ServiceCIDR controller: marks each range Ready, and blocks its deletion while an IPAddress depends on it alone.
 
 Upstream: pkg/controller/servicecidrs/servicecidrs_controller.go.
 """
@@ -15,18 +15,18 @@ from kubesim.types import Object
 
 RANGES, ADDRESSES = "servicecidrs.networking.k8s.io", "ipaddresses.networking.k8s.io"
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
-GRACE_NS = 10 * SECOND  # until every apiserver knows that the range is going
+GRACE_NS = 10 * SECOND  # time for every apiserver to see that the range is terminating
 BLOCKED = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
 
 
 def range_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The range, and those that are going: another one may take over their addresses."""
+    """Enqueue the ServiceCIDR and all terminating ones, whose addresses it may now cover."""
     going = [each["metadata"]["name"] for each in view.list(RANGES) if each["metadata"].get("deletionTimestamp")]
     return [*going, *([new["metadata"]["name"]] if new is not None else [])]
 
 
 def address_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The ranges that wait for an address to go."""
+    """Enqueue the terminating ServiceCIDRs when an IPAddress is deleted."""
     return [each["metadata"]["name"] for each in view.list(RANGES) if each["metadata"].get("deletionTimestamp")] if new is None else ()
 
 
@@ -40,7 +40,7 @@ class ServiceCidrController(ControllerBase):
     only_deleted = frozenset((ADDRESSES,))
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Put the finalizer on and say that the range is ready; or let it go."""
+        """Add the finalizer and the Ready condition, or remove the finalizer from a terminating range that is no longer needed."""
         known = view.get(RANGES, key)
         if known is None:
             return DONE

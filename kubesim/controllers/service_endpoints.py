@@ -1,8 +1,8 @@
-"""What every Service should have as endpoints, what its slices show, and where the two differ: kept by difference.
+"""Tracks each Service's desired endpoints, the endpoints in its slices, and the difference, incrementally.
 
-A derived view of Pods, Services, EndpointSlices and Nodes. A Pod that becomes ready costs the same in a Service of 5,000 endpoints as
-in one of five: its endpoint is made once, compared once with the slice that shows it, and noted as a difference until a slice
-event shows it too. Nothing is decided here about slices (``endpoint_plan.py``).
+This is a derived view of Pods, Services, EndpointSlices and Nodes. A Pod event costs the same in a Service of 5,000 endpoints as in one of
+five: the endpoint is built once, compared with its slice, and marked as different until a slice event matches it. ``endpoint_plan.py``
+decides which slices to write.
 
 Upstream: endpointslice/{reconciler,utils}.go, endpointslice/trafficdist, endpointslice/util/controller_utils.go (ShouldPodBeInEndpoints,
 podToEndpoint, FindPort).
@@ -26,7 +26,7 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 TOPOLOGY_ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
 
 PortsKey = tuple[tuple[str, str, int, str], ...]  # name, protocol, port, appProtocol
-Member = tuple[tuple[str, ...], "Facts | None"]  # the Services that select a Pod, and its facts
+Member = tuple[tuple[str, ...], "Facts | None"]  # the Services that select a Pod, and its endpoint-relevant fields
 
 
 class Endpoint(NamedTuple):
@@ -37,7 +37,7 @@ class Endpoint(NamedTuple):
 
 
 class Facts(NamedTuple):
-    """What decides about a Pod's endpoints, besides the Service."""
+    """The Pod fields that determine its endpoints."""
 
     addresses: tuple[str, ...]
     ready: bool
@@ -48,7 +48,7 @@ class Facts(NamedTuple):
 
 
 def facts_of(pod: Object) -> Facts | None:
-    """The facts; None for a Pod that has ended or has no address."""
+    """Extract a Pod's endpoint-relevant fields. Return None if it is terminal or has no IP."""
     status = pod.get("status") or {}
     if status.get("phase") in ENDED:
         return None
@@ -61,7 +61,7 @@ def facts_of(pod: Object) -> Facts | None:
 
 
 def ports_of(service: Object, pod: Object) -> PortsKey:
-    """The Service's ports as this Pod has them; a port that it does not have is left out."""
+    """Resolve the Service's target ports for a Pod, skipping named ports that it lacks."""
     found = []
     for port in service["spec"].get("ports") or ():
         protocol = port.get("protocol", "TCP")
@@ -101,7 +101,7 @@ def slice_ports_key(slice_: Object) -> PortsKey:
 
 
 class Family:
-    """One address family of a Service: should be (``desired``), is (``actual``), and where they differ (``different``), by Pod key."""
+    """One IP family of a Service: its ``desired`` and ``actual`` endpoints by Pod key, and the keys that are ``different``."""
 
     __slots__ = ("actual", "changes", "desired", "different", "groups", "odd", "slices", "type")
 
@@ -109,14 +109,14 @@ class Family:
         self.type = type_  # IPv4 or IPv6
         self.desired: dict[str, Endpoint] = {}
         self.groups: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
-        self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> slice key and what it shows
-        self.different: dict[str, None] = {}  # in the order in which they became so
-        self.changes: dict[str, None] | None = None  # see ``take_changes``; None while nobody wants to know
+        self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> (slice key, the endpoint in that slice)
+        self.different: dict[str, None] = {}  # in the order in which they diverged
+        self.changes: dict[str, None] | None = None  # None until the first ``take_changes``
         self.slices: dict[str, Object] = {}
-        self.odd: dict[str, None] = {}  # slices that show something twice, or something that is no Pod
+        self.odd: dict[str, None] = {}  # slices with a duplicate endpoint, or one that is not a Pod
 
     def want(self, key: str, endpoint: Endpoint | None) -> None:
-        """Set or take away what should be there for a Pod."""
+        """Set a Pod's desired endpoint, or remove it with None."""
         old = self.desired.pop(key, None)
         if old is not None:
             left = self.groups[old.ports] - 1
@@ -132,12 +132,12 @@ class Family:
         self.compare(key)
 
     def take_changes(self) -> Iterable[str]:
-        """The keys of the Pods that were wanted anew, or no more, since the last call; at the first, of all that are. For one reader."""
+        """Return the Pod keys whose desired endpoint changed since the last call, or all on the first. Supports one consumer."""
         taken, self.changes = self.changes, {}
         return self.desired if taken is None else taken
 
     def compare(self, key: str) -> None:
-        """Note whether should be and is differ for a Pod."""
+        """Record whether a Pod's desired and actual endpoints differ."""
         wanted, shown = self.desired.get(key), self.actual.get(key)
         if (wanted is None and shown is None) or (wanted is not None and shown is not None and wanted == shown[1]):
             self.different.pop(key, None)
@@ -145,7 +145,7 @@ class Family:
             self.different.setdefault(key)
 
     def show(self, slice_key: str, new: Object | None) -> None:
-        """Take in what a slice shows now (None: it is gone). O(endpoints of the slice)."""
+        """Update the actual endpoints from a slice, or None if it was deleted. O(endpoints of the slice)."""
         before = self.slices.pop(slice_key, None)
         self.odd.pop(slice_key, None)
         affected: dict[str, None] = {}
@@ -158,13 +158,13 @@ class Family:
         if new is not None:
             self.slices[slice_key] = new
             self._claim(slice_key, affected)
-        for odd in list(self.odd):  # what this slice has given up may be shown there: an endpoint on its way from one to another
+        for odd in list(self.odd):  # an endpoint that left this slice may have had a duplicate in another
             self._claim(odd, affected)
         for key in affected:
             self.compare(key)
 
     def _claim(self, slice_key: str, affected: dict[str, None]) -> None:
-        """Note what a slice shows, as far as no other does; the slice is odd if there is more in it."""
+        """Record the slice's endpoints that no other slice has. Mark it ``odd`` if it has duplicates or non-Pod endpoints."""
         slice_ = self.slices[slice_key]
         ports = slice_ports_key(slice_)
         mine = set()
@@ -192,7 +192,7 @@ def pod_key_of(endpoint: Object) -> str:
 
 
 class ServiceState:
-    """One Service with a selector, its address families, and slices of ours in a family that it does not have (any more)."""
+    """A Service with a selector: its IP families, and its managed slices of an ``unsupported`` address type."""
 
     __slots__ = ("families", "selector", "service", "unsupported")
 
@@ -203,7 +203,7 @@ class ServiceState:
         self.unsupported: dict[str, None] = {}
 
     def show(self, key: str, slice_: Object, shown: bool) -> None:
-        """Take in a slice of this Service (``shown``), or take it out."""
+        """Add or update a slice of this Service, or remove it if ``shown`` is false."""
         family = self.families.get(slice_["addressType"])
         if family is not None:
             family.show(key, slice_ if shown else None)
@@ -214,9 +214,10 @@ class ServiceState:
 
 
 class ServiceEndpoints:
-    """The derived view. ``touched`` holds the keys of the Services that the event being delivered may have given something to do.
+    """The derived view of all Services' endpoints.
 
-    The signal SERVICE_ENDPOINTS says that there are such.
+    ``touched`` holds the keys of the Services affected by the event being delivered. If there are any, the event gets the SERVICE_ENDPOINTS
+    flag.
     """
 
     __slots__ = ("_caches", "_members", "_missing", "_selectors", "by_key", "touched")
@@ -227,19 +228,19 @@ class ServiceEndpoints:
         self._caches = caches
         self._members: dict[str, Member] = {}  # by key, the Pods that some Service selects
         self._selectors: SelectorIndex[str] = SelectorIndex()  # by Service key
-        self._missing: dict[str, dict[str, None]] = {}  # Node that does not exist -> Pods that claim to run there
+        self._missing: dict[str, dict[str, None]] = {}  # missing Node -> keys of the Pods bound to it
         for resource, handler in (("nodes", self.on_node), ("services", self.on_service), ("pods", self.on_pod), (SLICES, self.on_slice)):
             caches.informer(resource).add_keyed_handler(handler, while_any=self.by_key if resource == "pods" else None)
 
     def _tell(self, resource: str) -> None:
-        """End the handling of a change: who reads ``touched`` is asked when there is something in it."""
+        """Flag the current event if it touched a Service, so that the mappers that read ``touched`` run."""
         if self.touched:
             self._caches.informer(resource).changed |= SERVICE_ENDPOINTS
 
     # -- Services --
 
     def on_service(self, key: str, old: Object | None, new: Object | None) -> None:
-        """A Service came, changed or went: when its selector, ports or publishing changed, all its Pods are looked at again."""
+        """Handle a Service event. A spec change recomputes the endpoints of all its Pods."""
         self.touched = {key: None}
         self._tell("services")
         known = self.by_key.get(key)
@@ -268,7 +269,7 @@ class ServiceEndpoints:
         "status.phase", "status.podIP", "status.podIPs", "status.conditions",
     )  # fmt: skip
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
-        """A Pod came, changed or went. O(its Services) when something of it that counts has changed."""
+        """Handle a Pod event. O(its Services) if a relevant field changed."""
         self.touched = {}
         if new is None:
             self._drop(key)
@@ -326,7 +327,7 @@ class ServiceEndpoints:
 
     @looks_at("metadata.labels")
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:
-        """A Node came or changed its zone: the endpoints of Pods on it are made again."""
+        """Recompute the endpoints of a node's Pods when it is added, deleted or changes its zone."""
         self.touched = {}
         waiting = self._missing.pop(name, None)
         if old is not None and new is not None and _zone_of(old) == _zone_of(new) and not waiting:
@@ -338,7 +339,7 @@ class ServiceEndpoints:
         self._tell("nodes")
 
     def on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
-        """A slice of ours shows something else."""
+        """Handle an event of a slice that the EndpointSlice controller manages."""
         self.touched = {}
         known = new if new is not None else old
         if known is None or not (is_managed(known) or (old is not None and is_managed(old))):
@@ -383,7 +384,9 @@ def endpoint_of(service: Object, pod: Object, facts: Facts, node: Object | None,
 
 
 def _hints(service: Object, node: str, zone: str) -> Object:
-    """For whom a ready endpoint is meant: its own zone, and its own node if the Service prefers that. An annotation comes first."""
+    """Return a ready endpoint's ``trafficDistribution`` hints: its zone, and its node for PreferSameNode. Topology mode Auto overrides
+    them.
+    """
     annotations = service["metadata"].get("annotations") or {}
     if next((annotations[name] for name in TOPOLOGY_ANNOTATIONS if name in annotations), "") in ("Auto", "auto"):
         return {}

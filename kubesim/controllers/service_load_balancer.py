@@ -1,7 +1,6 @@
-"""The service controller of a cloud: a Service of type LoadBalancer gets an address outside of the cluster, and gives it back.
+"""The cloud provider's service controller: allocates and releases the external IP of each LoadBalancer Service.
 
-The cloud is a pool of addresses from the range for benchmarks, which belongs to nobody. A Service with a ``loadBalancerClass`` is somebody
-else's.
+Addresses come from the range reserved for benchmarking (RFC 2544). Services with a ``loadBalancerClass`` are ignored.
 
 Upstream: k8s.io/cloud-provider/controllers/service/controller.go, which runs in a cloud-controller-manager.
 """
@@ -21,18 +20,18 @@ POOL = "198.18.0.0/15"
 
 
 def wants_balancer(service: Object) -> bool:
-    """Whether this controller has to see to a Service."""
+    """Whether a Service needs a load balancer from this controller."""
     spec = service["spec"]
     return spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass") and "deletionTimestamp" not in service["metadata"]
 
 
 def has_balancer(service: Object) -> bool:
-    """Whether a Service has an address, or what is left of one."""
+    """Whether a Service has the load balancer clean-up finalizer."""
     return FINALIZER in (service["metadata"].get("finalizers") or ())
 
 
 def addresses_of(service: Object) -> list[str]:
-    """The addresses of a Service outside of the cluster."""
+    """Return a Service's load balancer ingress IPs."""
     return [each["ip"] for each in ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or () if each.get("ip")]
 
 
@@ -54,8 +53,8 @@ class ServiceLoadBalancer(ControllerBase):
     def __init__(self, pool: str = POOL) -> None:
         self._pool = network_of(pool)
         self._next = 1
-        self._given: dict[str, str] | None = None  # address -> Service, made of the cache once
-        self._owned: dict[str, str] = {}  # the other way round
+        self._given: dict[str, str] | None = None  # address -> Service key, initialized from the cache
+        self._owned: dict[str, str] = {}  # Service key -> address
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Ensure that there is a balancer, or that there is none."""
@@ -99,7 +98,7 @@ class ServiceLoadBalancer(ControllerBase):
         return [begin, Burst([update("services", cleared, "status")], on_success=unmark)]
 
     def _take(self, key: str, wanted: str) -> str:
-        """An address for a Service: the one that it had or asks for, else the next free one. Empty when there is none."""
+        """Allocate a Service's current or requested address, else the next free one. Return "" if it is unavailable."""
         assert self._given is not None
         known = self._owned.get(key, "")
         if known and wanted in ("", known):

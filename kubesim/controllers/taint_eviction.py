@@ -1,4 +1,4 @@
-"""The taint eviction controller: a Pod that does not tolerate a NoExecute taint of its node goes, at once or after tolerationSeconds.
+"""The taint eviction controller: deletes Pods from nodes with NoExecute taints, at once or after ``tolerationSeconds``.
 
 Upstream: pkg/controller/tainteviction/taint_eviction.go, component-helpers/scheduling/corev1 (GetMatchingTolerations).
 """
@@ -34,7 +34,7 @@ def node_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable
 
 @told_by(PODS_BY_NODE)
 def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Pod that has come to a tainted node, or has other tolerations there, or is gone."""
+    """Enqueue a Pod that is bound, changes its spec or is deleted on a NoExecute-tainted node, or is deleted after its node."""
     pod = new if new is not None else old
     node = view.get("nodes", pod["spec"].get("nodeName", "")) if pod is not None else None
     if pod is None or not (no_execute_taints(node) or (new is None and node is None)):
@@ -70,7 +70,7 @@ def tolerated_seconds(pod: Object, taints: Sequence[Object]) -> int | None:
 
 
 def _event(key: str, what: str) -> EventIntent:
-    """Upstream names the Pod without its uid."""
+    """Return a TaintManagerEviction Event. As upstream, its Pod reference has no uid."""
     namespace, _, name = key.partition("/")
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}}
     return EventIntent(pod, "Normal", "TaintManagerEviction", f"{what} Pod {key}")
@@ -85,16 +85,16 @@ class TaintEvictionController(ControllerBase):
     derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
-        self._due: dict[str, tuple[str, int]] = {}  # Pods whose time runs or has run: uid, and when it is over
+        self._due: dict[str, tuple[str, int]] = {}  # Pod key -> (uid, scheduled eviction time)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Delete the Pod when its time has come, or let it go on. A time that runs stays as it is while all taints are tolerated."""
+        """Evict the Pod, or schedule or cancel its eviction. A scheduled time does not change while all taints remain tolerated."""
         pod, begun = view.get("pods", key), self._due.get(key)
         if pod is None:
             return Result(self._cancel(key, now_ns))
         metadata = pod["metadata"]
         if begun is not None and begun[0] != metadata["uid"]:
-            return Result(self._cancel(key, now_ns), 1)  # the same name, another Pod: look again
+            return Result(self._cancel(key, now_ns), 1)  # a new Pod with the same name: requeue
         taints = no_execute_taints(view.get("nodes", pod["spec"].get("nodeName", "")))
         seconds = tolerated_seconds(pod, taints) if taints else FOREVER
         if seconds is None:
@@ -113,7 +113,7 @@ class TaintEvictionController(ControllerBase):
         return Result([*events, *disruption_requests(pod, "DeletionByTaintManager", message, now_ns)])
 
     def _cancel(self, key: str, now_ns: int) -> list[Intent]:
-        """Forget the time of a Pod; it is told if it was still running, also when the Pod is gone."""
+        """Cancel a Pod's scheduled eviction. Record an Event if it was still pending, even if the Pod is gone."""
         _, due_ns = self._due.pop(key, ("", 0))
         return [_event(key, "Cancelling deletion of")] if now_ns < due_ns else []
 

@@ -24,5 +24,5 @@ def template_hash(template: Object, collision_count: int | None = None) -> str:
 
 
 def safe_encode(text: str) -> str:
-    """Replace every character by one that cannot spell a word."""
+    """Map a string to consonants and digits, so that it cannot spell a word."""
     return text.encode().translate(SAFE_BYTES).decode()

@@ -1,7 +1,7 @@
-"""The TTL controller: how long kubelets may keep what they have read, by the size of the cluster, as an annotation on each node.
+"""The node TTL controller: annotates nodes with how long kubelets may cache Secrets and ConfigMaps, based on cluster size.
 
-The boundaries overlap, so that a cluster whose size swings around one does not rewrite all its nodes. Kubelets here read from watches and
-do not look at it: it runs where clients can see it (``kubesim serve``), and not in process.
+The size ranges overlap, so a cluster that fluctuates around a boundary does not rewrite all its nodes. Simulated kubelets use watches and
+ignore the annotation, so the controller runs only for external clients (``kubesim serve``).
 
 Upstream: pkg/controller/ttl/ttl_controller.go.
 """
@@ -12,7 +12,7 @@ from kubesim.apiserver.requests import patch
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
 
 ANNOTATION = "node.alpha.kubernetes.io/ttl"
-# (fewer nodes than this: a step down; more than this: a step up; seconds)
+# (minimum nodes, maximum nodes, TTL in seconds)
 STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 1 << 62, 300))
 
 
@@ -28,7 +28,7 @@ class TtlController(ControllerBase):
         self._step = 0
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Note the size of the cluster and what it means on the node."""
+        """Set the node's TTL annotation for the current cluster size."""
         node = view.get("nodes", key)
         count = len(view.list("nodes"))
         while count < STEPS[self._step][0]:

@@ -1,4 +1,6 @@
-"""The TTL controller: a finished Job with ``ttlSecondsAfterFinished`` is deleted, its Pods with it, when that time is over.
+"""The TTL-after-finished controller: deletes a finished Job and its Pods after ``ttlSecondsAfterFinished``.
+
+A live GET confirms the expiry first. The wait is a background timer, so it does not keep the cluster from being idle.
 
 Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go. The Job is looked at once more, live, before it is deleted.
 The wait is a background timer: a cluster converges without it.
@@ -27,7 +29,7 @@ def left_ns(job: Object, now_ns: int) -> int | None:
 
 
 def job_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Job that has a time to live after it has finished, or had one."""
+    """Enqueue a Job that has or had ``ttlSecondsAfterFinished``."""
     return next(((key_of(job),) for job in (new, old) if job is not None and "ttlSecondsAfterFinished" in job["spec"]), ())
 
 

@@ -1,7 +1,7 @@
-"""The view of the controllers: the shared informers' caches, their indexes, and what is derived from them by difference.
+"""The controllers' read-only view of the cluster: shared informer caches, their indexes, and derived views.
 
-Reads only. A derived view (``OwnedPods``) is built once per manager, feeds on its informers' changes, and can be built again
-from the caches at any time: it is an index that counts.
+A derived view, such as ``OwnedPods``, is an index with aggregates. It is built once per manager, updated incrementally from informer
+events, and can be rebuilt from the caches at any time.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -13,9 +13,9 @@ from kubesim.api.selectors import Selector
 from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, looks_at
 from kubesim.types import Object
 
-# How the derived views say that a change has given their controllers something to do.
+# Flags that a derived view sets on an informer event to trigger the mappers declared with ``told_by``.
 PODS_BY_NODE, OWNER_GRAPH, SERVICE_ENDPOINTS, BUDGET_MEMBERS, DAEMON_NODES = (FIRST_SIGNAL << place for place in range(5))
-# One for the controller of each kind that owns Pods: who is told of a Pod of his own is not asked about those of others.
+# One flag per kind of Pod owner, so that a Pod event triggers only its own controller's mapper.
 OWNED_PODS = {
     kind: FIRST_SIGNAL << place
     for place, kind in enumerate(("DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"), start=5)
@@ -31,13 +31,13 @@ def _namespace_of(obj: Object) -> tuple[str]:
 
 @looks_at("metadata.labels")
 def _places_of(obj: Object) -> list[str]:
-    """Its namespace, and each of its labels in that."""
+    """Index function: the object's namespace, and "<namespace> <key>=<value>" for each label."""
     namespace = obj["metadata"].get("namespace", "")
     return [namespace, *[f"{namespace} {key}={value}" for key, value in labels_of(obj).items()]]
 
 
 class _Asked(dict[str, Informer]):
-    """The informers asked for so far."""
+    """Informers by resource, created on first access."""
 
     def __init__(self, informer: Callable[[str], Informer]) -> None:
         self._informer = informer
@@ -95,5 +95,5 @@ class Caches:
         return known
 
     def built(self, build: Callable[["Caches"], Derived]) -> Derived | None:
-        """The derived view of ``build`` if somebody has asked for it. O(1)."""
+        """Return the derived view of ``build`` if it has been built, else None. O(1)."""
         return self._derived.get(build)

@@ -1,7 +1,6 @@
-"""The protection controllers: a claim stays while a Pod uses it, a volume while it is bound.
+"""The PVC protection controller: a finalizer keeps a PVC from being deleted while a scheduled Pod uses it.
 
-Admission puts the finalizers on; these take them off once the object is being deleted and nobody needs it any more, and put them on objects
-that have come without.
+Admission normally adds the finalizer. This controller adds it where it is missing, and removes it from unused terminating PVCs.
 
 Upstream: pkg/controller/volume/pvcprotection (pvc_protection_controller.go), pvprotection (pv_protection_controller.go).
 """
@@ -19,7 +18,7 @@ CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 
 @only_for("volumes")
 def gone_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The claims that a Pod used which is gone."""
+    """Enqueue the PVCs of a deleted Pod."""
     return claims_of_pod(old) if new is None and old is not None else ()
 
 
@@ -46,7 +45,7 @@ class ClaimProtectionController(ControllerBase):
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Put the finalizer on, or take it off."""
+        """Add the finalizer, or remove it from a terminating PVC that no scheduled Pod uses."""
         claim = view.get(CLAIMS, key)
         if claim is None:
             return DONE

@@ -1,9 +1,10 @@
-"""The snapshot controller, and the simulated snapshotter of every driver: a snapshot gets its content, and the content what it is of.
+"""Simulates the CSI snapshot controller and every driver's snapshotter sidecar.
 
-Keys are ``snapshot namespace/name`` and ``content name``. Its kinds are custom resources: a cluster without them does not notice it.
+It creates a VolumeSnapshotContent for each VolumeSnapshot, and marks both ready. Keys are ``snapshot namespace/name`` and ``content name``.
+It does nothing unless the snapshot CRDs are installed.
 
-Upstream: kubernetes-csi/external-snapshotter (pkg/common-controller, pkg/sidecar-controller). Left out: group snapshots, the finalizer that
-keeps a claim while it is copied (a content needs its volume's handle only).
+Upstream: kubernetes-csi/external-snapshotter (pkg/common-controller, pkg/sidecar-controller). Not modelled: group snapshots, and the
+finalizer on the source PVC (a content needs only the volume's handle).
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -28,7 +29,7 @@ FINALIZERS = [f"snapshot.storage.kubernetes.io/volumesnapshot-{what}-protection"
 
 
 def snapshot_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The snapshot itself."""
+    """Enqueue the VolumeSnapshot."""
     return (f"{SNAPSHOT}{key_of(new)}",) if new is not None else ()
 
 
@@ -61,7 +62,7 @@ def class_to_snapshots(view: View, old: Object | None, new: Object | None) -> It
 
 
 def driver_to_contents(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The contents that wait for a driver which failed."""
+    """Enqueue a driver's contents when a CSIDriver with an injected snapshot error changes."""
     if new is None or old is None or not storage_driver(old).errors.get("snapshot"):
         return ()
     return [f"{CONTENT}{each['metadata']['name']}" for each in view.list(CONTENTS) if each["spec"]["driver"] == new["metadata"]["name"]]
@@ -78,13 +79,13 @@ class SnapshotController(ControllerBase):
         self._operations = Operations()
 
     def custom(self, resource: str) -> Mapper | None:
-        """The kinds of snapshots."""
+        """Watch the three snapshot resources once their CRDs are established."""
         return {SNAPSHOTS: snapshot_to_keys, CONTENTS: content_to_keys, CLASSES: class_to_snapshots}.get(resource)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of a snapshot, or of its content."""
         if not {SNAPSHOTS, CONTENTS, CLASSES} <= view.derived(Discovery).custom.keys():
-            return DONE  # the last of the three brings the others back
+            return DONE  # wait until all three CRDs are established
         if key.startswith(CONTENT):
             content = view.get(CONTENTS, key.removeprefix(CONTENT))
             return DONE if content is None else self._copy(key, content, view, now_ns)
@@ -103,7 +104,7 @@ class SnapshotController(ControllerBase):
         return Result(_begin(snapshot, name, view, now_ns))
 
     def _copy(self, key: str, content: Object, view: View, now_ns: int) -> Result:
-        """What the driver's own side does: take the snapshot, or say why it cannot."""
+        """Act as the driver's sidecar: take the snapshot, or report the injected error."""
         status = content.get("status") or {}
         if status.get("readyToUse") or content["metadata"].get("deletionTimestamp"):
             return DONE
@@ -126,7 +127,7 @@ class SnapshotController(ControllerBase):
 
 
 def _size_of(handle: str, view: View) -> int:
-    """The bytes of the volume with a handle; the drivers here name both alike."""
+    """Return the size of the volume with this handle. Simulated drivers use the PV's name as its handle."""
     volume = view.get(VOLUMES, handle)
     return 0 if volume is None else quantity.value(volume["spec"]["capacity"]["storage"])
 
@@ -178,7 +179,7 @@ def _begin(snapshot: Object, name: str, view: View, now_ns: int) -> Sequence[Int
 
 
 def _failed(snapshot: Object, reason: str, message: str, now_ns: int) -> list[Intent]:
-    """Say why a snapshot is not taken, once."""
+    """Record a snapshot error in the status and an Event, unless the status already has it."""
     status = snapshot.get("status") or {}
     if (status.get("error") or {}).get("message") == message:
         return []
@@ -187,7 +188,7 @@ def _failed(snapshot: Object, reason: str, message: str, now_ns: int) -> list[In
 
 
 def _report(snapshot: Object, content: Object, now_ns: int) -> Sequence[Intent]:
-    """Bring the snapshot's status up to what its content says."""
+    """Copy the content's status to the snapshot."""
     known, status = snapshot.get("status") or {}, content.get("status") or {}
     if status.get("error"):
         return _failed(snapshot, "SnapshotContentCheckandUpdateFailed", status["error"]["message"], now_ns)
@@ -208,7 +209,7 @@ def _report(snapshot: Object, content: Object, now_ns: int) -> Sequence[Intent]:
 
 
 def _let_go(snapshot: Object, content: Object | None) -> Sequence[Intent]:
-    """A snapshot that is deleted takes its content with it, if its policy says so, and goes after it."""
+    """Finalize a terminating snapshot. With deletionPolicy Delete, delete its content first."""
     finalizers = [each for each in snapshot["metadata"].get("finalizers") or () if each not in FINALIZERS]
     is_own = content is not None and content["spec"]["volumeSnapshotRef"].get("uid") == snapshot["metadata"]["uid"]
     if content is not None and is_own and content["spec"]["deletionPolicy"] == "Delete":

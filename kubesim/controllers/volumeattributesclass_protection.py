@@ -1,4 +1,7 @@
-"""A VolumeAttributesClass stays while a claim or a volume has it, or is to get it. Upstream: pkg/controller/volume/vacprotection."""
+"""A finalizer keeps a VolumeAttributesClass from being deleted while a PVC or PV refers to it.
+
+Upstream: pkg/controller/volume/vacprotection.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -24,7 +27,7 @@ def classes_of(obj: Object) -> tuple[str, ...]:
 
 @looks_at("spec", "status")
 def user_to_classes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The classes that a claim or volume has left."""
+    """Enqueue the classes that a PVC or PV referred to before it changed."""
     return classes_of(old) if old is not None else ()
 
 
@@ -38,7 +41,7 @@ class AttributesClassProtection(ControllerBase):
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Put the finalizer on, or take it off."""
+        """Add the finalizer, or remove it from a terminating class that is unused."""
         known = view.get(CLASSES, key)
         if known is None:
             return DONE

@@ -1,4 +1,4 @@
-"""One controller at work: its event handlers, work queue, expectations and Event recorder.
+"""Runs one controller: its event handlers, work queue, expectations and Event recorder.
 
 A key is not reconciled until the caches show the writes of its last reconcile (``client/expectations.py``).
 

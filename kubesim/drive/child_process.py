@@ -27,7 +27,7 @@ Progress = Callable[[str], object]
 
 
 class _ProcessState:
-    """What each process has for itself."""
+    """Per-process state, replaced in each forked child."""
 
     def __init__(self, to_parent: Connection | None = None) -> None:
         self.to_parent = to_parent
@@ -35,7 +35,7 @@ class _ProcessState:
         self.forking = threading.Lock()
 
 
-_states = [_ProcessState()]  # of the ancestors, and last of this process
+_states = [_ProcessState()]  # one per ancestor process; the last is this process's
 
 
 def in_child(function: Callable[[Progress], Result], progress: Progress | None = None) -> Result:

@@ -1,8 +1,8 @@
-"""The CronJob controller: a Job at every time of a schedule, named after its minute, so that no time is run twice.
+"""The CronJob controller: creates a Job at each scheduled time. The Job's name includes that minute, so no run is duplicated.
 
-A reconcile goes through what upstream does in one sync: take finished Jobs off the active list, find the last time that is due, honour
-deadline and concurrency policy, create the Job, trim the history, write the status; then it waits for the next time, a tenth of a
-second late, as upstream does.
+A reconcile follows upstream's sync: remove finished Jobs from ``status.active``, find the most recent scheduled time, apply the starting
+deadline and concurrency policy, create the Job, trim the history and write the status. It then requeues for 100 ms after the next scheduled
+time.
 
 Upstream: pkg/controller/cronjob (cronjob_controllerv2.go, utils.go).
 """
@@ -29,7 +29,7 @@ SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 
 @looks_at("status.conditions", "metadata.ownerReferences")
 def job_to_cronjobs(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The CronJob that controls a Job which comes, goes, finishes or gets another owner."""
+    """Enqueue the owning CronJob when a Job is created, deleted, finished or changes its controller."""
     job = new if new is not None else old
     if old is not None and new is not None and finished_type(old) == finished_type(new) and controller_of(old) == controller_of(new):
         return ()
@@ -67,7 +67,7 @@ class CronJobController(ControllerBase):
 
 
 class _Sync:
-    """One sync."""
+    """The state of one CronJob sync."""
 
     def __init__(self, cronjob: Object, jobs: Sequence[Object], now_ns: int) -> None:
         self.cronjob = cronjob
@@ -81,17 +81,17 @@ class _Sync:
         self.wait_ns: int | None = None
 
     def result(self) -> Result:
-        """All intents, the status last."""
+        """Run the sync and return its actions, with the status update last."""
         missing = self.settle()
         if missing:
             return Result(missing)
         start = None if self.cronjob["metadata"].get("deletionTimestamp") else self.plan()
         self.trim()
-        intents, self.intents = self.intents, []  # what follows on a Burst knows this sync: both ways it would be a cycle
+        intents, self.intents = self.intents, []  # Burst callbacks refer to this sync, so keeping the list would form a reference cycle
         return Result([*intents, *(self.written() if start is None else start)], self.wait_ns)
 
     def postponed(self) -> Result:
-        """The schedule has just changed: nothing is run until its next time, whatever it would have missed."""
+        """Handle a changed schedule: skip missed runs and requeue for the next scheduled time."""
         schedule, where = parse(self.spec["schedule"]), zone(self.spec.get("timeZone") or "")
         self.wait_for_next(schedule, where, most_recent(schedule, self.earliest(with_deadline=False), self.now, where))
         return Result((), self.wait_ns)
@@ -101,15 +101,15 @@ class _Sync:
         self.intents.append(EventIntent(self.cronjob, type_, reason, message))
 
     def written(self) -> list[Intent]:
-        """The status if it differs, fields in upstream's order."""
+        """Return the status update, if the status changed. Fields are in upstream's order."""
         fields = {"active": self.active, **{name: self.status.get(name) for name in ("lastScheduleTime", "lastSuccessfulTime")}}
         status = {name: value for name, value in fields.items() if value}
         return [] if status == (self.cronjob.get("status") or {}) else [update(RESOURCE, {**self.cronjob, "status": status}, "status")]
 
-    # -- what has happened --
+    # -- active Jobs --
 
     def settle(self) -> list[Intent]:
-        """Take finished Jobs off the active list; look for those that are on it and not in the cache, live."""
+        """Remove finished Jobs from the active list, and return live GETs for active Jobs missing from the cache."""
         lost = {reference["uid"]: reference for reference in self.active}
         for job, kind in self.jobs:
             uid = job["metadata"]["uid"]
@@ -125,7 +125,7 @@ class _Sync:
         return [self.look_for(reference) for reference in lost.values()]
 
     def look_for(self, reference: Object) -> Intent:
-        """Ask for an active Job that the cache does not show; one that is gone leaves the list."""
+        """GET an active Job that is not in the cache, and drop it from the active list if it is NotFound."""
 
         def failed(error: ApiError) -> Sequence[Intent]:
             if error.reason != "NotFound":
@@ -137,13 +137,13 @@ class _Sync:
 
         return Burst([get(JOBS, reference["namespace"], reference["name"])], on_failure=failed, expected=("NotFound",))
 
-    # -- what is due --
+    # -- scheduling --
 
     def plan(self) -> list[Intent] | None:
-        """The start of the Job that is due, None if there is nothing to start; also finds out when to look again."""
+        """Return the actions that start the due Job, or None if there is none. Also sets the requeue delay."""
         name = self.spec.get("timeZone") or ""
         time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], name, self.since())
-        if self.now < time:  # by far the most
+        if self.now < time:  # fast path: nothing is due yet
             self.wait_until(time)
             return None
         try:
@@ -170,18 +170,18 @@ class _Sync:
         return None if due.time is None else self.start(due, where)
 
     def since(self) -> str:
-        """The last time that was run, or when all began."""
+        """Return ``lastScheduleTime``, or the creation time before the first run."""
         text: str = self.status.get("lastScheduleTime") or self.cronjob["metadata"]["creationTimestamp"]
         return text
 
     def earliest(self, with_deadline: bool) -> int:
-        """From when on times may be due."""
+        """Return the time after which scheduled runs are considered, in seconds."""
         earliest = parse_time(self.since()) // SECOND
         deadline = self.spec.get("startingDeadlineSeconds")
         return max(earliest, self.now - deadline) if with_deadline and deadline is not None else earliest
 
     def wait_for_next(self, schedule: Schedule, where: Zone, due: Due) -> None:
-        """Look again at the next time of the schedule."""
+        """Requeue for the next scheduled time."""
         if self.spec.get("startingDeadlineSeconds") is not None:
             due = most_recent(schedule, self.earliest(with_deadline=False), self.now, where)
         recent = due.time if due.time is not None else (self.now if due.missed else due.earliest)
@@ -190,11 +190,11 @@ class _Sync:
             self.wait_until(time)
 
     def wait_until(self, time: int) -> None:
-        """Look again at a time of the schedule."""
+        """Requeue for just after ``time``, in seconds."""
         self.wait_ns = max(time * SECOND + LATE_NS - self.now_ns, 0) or 1
 
     def start(self, due: Due, where: Zone) -> list[Intent] | None:
-        """Create the Job of a time, if deadline, history and concurrency policy allow it."""
+        """Create the Job for the due time, unless it already ran or the deadline or concurrency policy prevents it."""
         assert due.time is not None
         deadline = self.spec.get("startingDeadlineSeconds")
         if deadline is not None and due.time + deadline < self.now:
@@ -215,7 +215,7 @@ class _Sync:
         return [self.creation(job, scheduled)]
 
     def creation(self, job: Object, scheduled: str) -> Intent:
-        """Create the Job; then it is on the active list, also if an earlier try had created it."""
+        """Create the Job and add it to the active list, even if an earlier attempt already created it."""
         namespace = job["metadata"]["namespace"]
 
         def begun(stored: Object) -> Sequence[Intent]:
@@ -242,7 +242,7 @@ class _Sync:
         return Burst([create(JOBS, namespace, job)], created, failed, expected=("AlreadyExists",))
 
     def new_job(self, time: int, where: Zone) -> Object:
-        """The Job of a time."""
+        """Build the Job for a scheduled time."""
         template, metadata = self.spec["jobTemplate"], self.cronjob["metadata"]
         own = template.get("metadata") or {}
         fresh: Object = {"name": f"{metadata['name']}-{time // 60}", "namespace": metadata["namespace"]}

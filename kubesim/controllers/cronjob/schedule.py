@@ -1,7 +1,7 @@
-"""When a schedule is due: the next time after a time, and the last one that was missed.
+"""Cron schedule arithmetic: the next scheduled time, and the most recent missed one.
 
-``next_time`` walks the fields from the month down, on the wall clock of the zone, as robfig/cron does: a time that daylight saving skips
-does not occur, an hour that occurs twice occurs twice.
+Like robfig/cron, ``next_time`` advances field by field, month first, in the zone's local time. A time skipped by daylight saving never
+fires, and a repeated hour fires twice.
 
 Upstream: robfig/cron v3 (spec.go, constantdelay.go), pkg/controller/cronjob/utils.go (mostRecentScheduleTime).
 """
@@ -15,12 +15,12 @@ from kubesim.kernel.time import SECOND, parse_time
 
 MINUTE_SECONDS, HOUR_SECONDS, DAY_SECONDS = 60, 3600, 86400
 YEARS_MAX = 5
-TIMES_MAX = 8192  # that are remembered: a sync asks for the same few over and over, and many CronJobs share a schedule
+TIMES_MAX = 8192  # cache size: a sync repeats the same few queries, and many CronJobs share a schedule
 MISSED_MANY = 100
 
 
 class Due(NamedTuple):
-    """The most recent time that is due (None: none is), from when it was looked for, and how many were missed on the way."""
+    """The most recent scheduled time (or None), the start of the searched interval, and the number of missed runs."""
 
     time: int | None
     earliest: int
@@ -65,7 +65,7 @@ def next_time(schedule: Schedule, after: int, where: Zone) -> int | None:
 
 @lru_cache(TIMES_MAX)
 def first_due(text: str, zone_name: str, since: str) -> int:
-    """When a schedule is due first after a time of the API, in seconds; 0 when it never is, or something is wrong with it."""
+    """Return the first scheduled time after the timestamp ``since``, in seconds; 0 if there is none or the input is invalid."""
     try:
         return next_time(parse(text), parse_time(since) // SECOND, zone(zone_name)) or 0
     except ValueError:
@@ -78,7 +78,7 @@ def _is_day(schedule: Schedule, day: int, weekday: int) -> bool:
 
 
 def _next_midnight(midnight: int, where: Zone) -> int:
-    """The beginning of the next day; where daylight saving has none, the hour that the day begins with."""
+    """Return the start of the next day, which is not 00:00 if daylight saving skips midnight."""
     today = local(midnight, where)
     time = midnight + DAY_SECONDS
     found = local(time, where)

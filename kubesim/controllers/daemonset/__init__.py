@@ -1,8 +1,8 @@
-"""The DaemonSet controller: one Pod on every node that fits.
+"""The DaemonSet controller: runs one Pod on every eligible node.
 
-A reconcile takes one step and returns: claim Pods and revisions; bring the revision of the present template up to date; create and delete
-Pods (at most 250), else take a step of the rolling update; write the status; drop history. A Pod that failed is deleted with back-off,
-from one second to fifteen minutes per node.
+Each reconcile performs the first step that is needed: adopt or release Pods and ControllerRevisions; sync the current template's revision;
+create and delete Pods (at most 250); advance the rolling update; write the status; trim the history. Failed Pods are deleted with a
+per-node back-off of one second to fifteen minutes.
 
 Upstream: pkg/controller/daemon (daemon_controller.go, update.go).
 """
@@ -56,7 +56,7 @@ def selector_of(daemon_set: Object) -> Selector:
 @only_while_any(RESOURCE)
 @told_by(DAEMON_NODES)
 def node_to_sets(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """Every DaemonSet, when a node came, went, or changed its labels or taints."""
+    """Enqueue every DaemonSet when a node is added, deleted, or changes its labels or taints."""
     return [key_of(daemon_set) for daemon_set in view.list(RESOURCE)]
 
 
@@ -78,7 +78,7 @@ class DaemonSetController(ControllerBase):
 
     def __init__(self) -> None:
         self._memo = PatchMemo()
-        self._templates: dict[str, tuple[Object, Template]] = {}  # uid -> the template, worked out
+        self._templates: dict[str, tuple[Object, Template]] = {}  # DaemonSet uid -> (spec.template, its parsed form)
         self.backoff: dict[tuple[str, str], tuple[int, int]] = {}  # (uid, node) -> (ns to wait, since when)
         self._uids: dict[str, str] = {}
 
@@ -105,7 +105,7 @@ class DaemonSetController(ControllerBase):
         return _Sync(self, daemon_set, revisions, view, now_ns).result()
 
     def template(self, daemon_set: Object, hash_: str) -> Template:
-        """The present template, worked out once."""
+        """Return the parsed current template, cached per DaemonSet."""
         uid, template = daemon_set["metadata"]["uid"], daemon_set["spec"]["template"]
         known = self._templates.get(uid)
         if known is None or known[0] is not template or known[1].hash != hash_:
@@ -115,7 +115,7 @@ class DaemonSetController(ControllerBase):
         return known[1]
 
     def may_retry(self, uid: str, node: str, now_ns: int) -> int:
-        """0 when a failed Pod on the node may be deleted now (counted as one more failure), else when."""
+        """Return 0 and increase the back-off if a failed Pod on the node may be deleted now; else return when it may."""
         wait_ns, since_ns = self.backoff.get((uid, node), (0, 0))
         if wait_ns and now_ns - since_ns > 2 * BACKOFF_NS_MAX:
             wait_ns = 0
@@ -131,7 +131,7 @@ def _newest_equal(daemon_set: Object, revisions: Sequence[Object]) -> Object | N
 
 
 def _revision_intent(daemon_set: Object, revisions: Sequence[Object], known: Object | None, view: View) -> Intent:
-    """Create the revision of the present template, or give an old one the next number; a taken name raises the collision count."""
+    """Create the current template's revision, or renumber an equal older one. A name conflict increments ``collisionCount``."""
     metadata, number = daemon_set["metadata"], next_number(revisions)
     if known is not None:
         return update(REVISIONS, {**known, "revision": number})
@@ -155,7 +155,7 @@ def _revision_intent(daemon_set: Object, revisions: Sequence[Object], known: Obj
 
 
 def _claims(daemon_set: Object, view: View) -> list[Intent]:
-    """Adoptions (after a live look whether the set is still there) and releases of Pods and revisions."""
+    """Adopt and release Pods and revisions. Adoption first checks with a live GET that the DaemonSet still exists."""
     metadata = daemon_set["metadata"]
     uid, namespace = metadata["uid"], metadata["namespace"]
     selector = selector_of(daemon_set)
@@ -180,7 +180,7 @@ def _claims(daemon_set: Object, view: View) -> list[Intent]:
 
 
 class _Sync:
-    """One step, once Pods and revisions are claimed and the revision of the present template is there."""
+    """One sync of a DaemonSet whose Pods and revisions are claimed and whose current revision exists."""
 
     def __init__(self, controller: DaemonSetController, daemon_set: Object, revisions: Sequence[Object], view: View, now_ns: int) -> None:
         self.controller = controller
@@ -200,7 +200,7 @@ class _Sync:
         self.surges = bool(self.rolling) and _scaled((self.rolling or {}).get("maxSurge", 0), 100) > 0
 
     def result(self) -> Result:
-        """Bring the standings up to date and do what they ask for."""
+        """Refresh the per-node states and return the actions that they require."""
         self.refresh()
         state = self.state
         nodes = list(islice(state.create, BURST_REPLICAS))
@@ -214,7 +214,7 @@ class _Sync:
         return Result([*self.events, *(status or self.superfluous_history())], requeue_ns)
 
     def refresh(self) -> None:
-        """Work out the standing of every node that changed; of all when the template or the strategy did."""
+        """Recompute the state of each dirty node, or of all nodes if the template or strategy changed."""
         state = self.state
         signature = (self.template, self.min_ready_seconds, self.surges)
         if state.signature is None or state.signature != signature:
@@ -228,7 +228,7 @@ class _Sync:
             state.set(node, self.standing(node))
 
     def standing(self, name: str) -> Standing:
-        """What a node needs."""
+        """Compute the DaemonSet's state on one node."""
         node = self.view.get("nodes", name) if name else None
         pods = [pod for key in self.state.pods_on.get(name, ()) if (pod := self.view.get("pods", key)) is not None]
         pods = [pod for pod in pods if not (_phase(pod) in ("Succeeded", "Failed") and pod["metadata"].get("deletionTimestamp"))]
@@ -265,12 +265,12 @@ class _Sync:
         )
 
     def is_settled(self, pod: Object) -> bool:
-        """Whether nothing is asked of a Pod, the only one of its node, but that it is ready: by far the most."""
+        """Whether a node's only Pod is up to date and its readiness alone decides the node's state. This is the common case."""
         is_plain = not self.min_ready_seconds and not self.surges and not pod["metadata"].get("deletionTimestamp")
         return is_plain and self.is_updated(pod) and _phase(pod) not in ("Succeeded", "Failed")
 
     def doomed(self, node: str, pods: Sequence[Object], should_stay: bool) -> tuple[tuple[str, ...], int]:
-        """The Pods of a node that must go, and when to look again."""
+        """Return the keys of the node's Pods to delete, and when to recheck the node."""
         alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
         if not should_stay:
             return tuple(key_of(pod) for pod in alive), 0
@@ -298,7 +298,7 @@ class _Sync:
         return tuple(doomed), look_again_ns
 
     def surplus_of_surge(self, running: Sequence[Object]) -> list[Object]:
-        """While surging, the oldest new and the oldest old Pod may be there together, until the new one is available."""
+        """Return the excess Pods during a surge. One new and one old Pod may coexist until the new one is available."""
         new = next((pod for pod in running if self.is_updated(pod)), None)
         old = next((pod for pod in running if not self.is_updated(pod)), None)
         surplus = [pod for pod in running if pod is not new and pod is not old]
@@ -307,7 +307,7 @@ class _Sync:
         return surplus
 
     def rolling_standing(self, pods: Sequence[Object], should_run: bool) -> tuple[int, str, int]:
-        """(where the node stands in a rolling update, the old Pod's key, when to look again)."""
+        """Return (the node's rolling update state, the old Pod's key, when to recheck)."""
         alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
         new = [pod for pod in alive if self.is_updated(pod)]
         old = [pod for pod in alive if not self.is_updated(pod)]
@@ -352,11 +352,11 @@ class _Sync:
         return (forced + candidates[:room])[:BURST_REPLICAS], doomed
 
     def is_updated(self, pod: Object) -> bool:
-        """Whether a Pod is of the present template."""
+        """Whether a Pod has the current revision hash."""
         return (pod["metadata"].get("labels") or {}).get(POD_LABEL) == self.hash
 
     def available_ns(self, pod: Object) -> int:
-        """When a Pod counts as available: a time that has passed if it does, -1 if it is not ready."""
+        """Return when a Pod became or will become available, or -1 if it is not ready."""
         if not is_ready(pod):
             return -1
         if not self.min_ready_seconds:
@@ -365,7 +365,7 @@ class _Sync:
         return since_ns + self.min_ready_seconds * SECOND if since_ns else -1
 
     def actions(self, nodes: Sequence[str], doomed: Sequence[str]) -> list[Intent]:
-        """Create and delete Pods; the status follows when the caches show them, or at once when that failed."""
+        """Create and delete Pods. The status is written now on a failure, else by the reconcile that observes the changes."""
         intents: list[Intent] = []
 
         def after(error: ApiError | None) -> Sequence[Intent]:
@@ -385,11 +385,11 @@ class _Sync:
         return intents
 
     def said(self, verb: str, done: str) -> EventIntent:
-        """Upstream's event about a success, but for the name of the Pod."""
+        """Return the Event for a successful request. The Pod's name is appended later."""
         return EventIntent(self.set, "Normal", f"Successful{verb}", f"{done} pod: ")
 
     def failed(self, verb: str, doing: str) -> Callable[[ApiError], Sequence[Intent]]:
-        """Upstream's event about a failure."""
+        """Return the callback that records the Event for a failed request."""
         return lambda error: [EventIntent(self.set, "Warning", f"Failed{verb}", f"Error {doing}: {error.message}")]
 
     def status_intents(self) -> list[Intent]:
@@ -406,7 +406,7 @@ class _Sync:
         return [] if status == old else [update(RESOURCE, {**self.set, "status": status}, "status")]
 
     def superfluous_history(self) -> list[Intent]:
-        """Delete revisions that no Pod is of, the oldest first, beyond the limit."""
+        """Delete the oldest revisions beyond ``revisionHistoryLimit`` that no Pod uses."""
         old = self.revisions[:-1]
         surplus = len(old) - self.set["spec"].get("revisionHistoryLimit", 10)
         if surplus <= 0:
@@ -428,7 +428,7 @@ def _is_running(pod: Object) -> bool:
 
 
 def _age(pod: Object) -> tuple[bool, int, str]:
-    """Those on a node first, then the oldest."""
+    """Sort key: bound Pods first, then the oldest."""
     created = pod["metadata"].get("creationTimestamp")
     return not pod["spec"].get("nodeName"), parse_time(created) if created else 0, pod["metadata"]["name"]
 

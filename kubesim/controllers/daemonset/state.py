@@ -1,7 +1,6 @@
-"""The Pods of each DaemonSet by node, and the nodes that must be looked at again: a derived view, kept by difference.
+"""Incrementally updated state of each DaemonSet: its Pods by node, the dirty nodes and the status counts.
 
-What a node needs is worked out by the controller when something about the node has changed, and summed up here, so a DaemonSet on 5,000
-nodes whose Pods become ready one by one costs the same per Pod as one on five.
+The controller recomputes only dirty nodes, so a Pod event costs the same with 5,000 nodes as with five.
 """
 
 from typing import NamedTuple
@@ -12,15 +11,17 @@ from kubesim.controllers.daemonset.template import target_node
 from kubesim.controllers.view import DAEMON_NODES, Caches
 from kubesim.types import Object
 
-NONE, UNAVAILABLE, FORCED, CANDIDATE, SURGED, REPLACED, MISPLACED = range(7)  # where a node stands in a rolling update, see ``Standing``
+NONE, UNAVAILABLE, FORCED, CANDIDATE, SURGED, REPLACED, MISPLACED = range(7)  # a node's rolling update state; see ``Standing``
 
 
 class Standing(NamedTuple):
-    """What a node means for its DaemonSet.
+    """The state of a DaemonSet on one node.
 
-    ``rolling`` without surge: UNAVAILABLE counts against the limit, FORCED has an old Pod that is not available (replaced at once),
-    CANDIDATE an old one that is. With surge: FORCED and CANDIDATE get a new Pod beside the old one, SURGED waits for it, REPLACED has it or
-    needs none; MISPLACED needs none either, but its old Pod is available and has to wait until it can be spared.
+    ``rolling`` without surge: UNAVAILABLE counts against maxUnavailable, FORCED has an unavailable old Pod (replaced at once), and
+    CANDIDATE has an available old Pod.
+
+    With surge: FORCED and CANDIDATE get a new Pod beside the old one, and SURGED waits for it to become available. REPLACED can lose its
+    old Pod now. MISPLACED should run no Pod, but its old Pod is available and stays until enough others are.
     """
 
     desired: bool = False
@@ -33,16 +34,16 @@ class Standing(NamedTuple):
     delete: tuple[str, ...] = ()  # Pod keys
     rolling: int = NONE
     old_pod: str = ""  # the key of the Pod that a rolling update would delete
-    look_again_ns: int = 0  # when time alone changes this
+    look_again_ns: int = 0  # when to recompute even without an event; 0 for never
 
     @property
     def flags(self) -> tuple[bool, bool, bool, bool, bool, bool]:
-        """What is counted: desired, scheduled, misscheduled, ready, available, updated."""
+        """The flags summed in the status: desired, scheduled, misscheduled, ready, available, updated."""
         return self[:6]
 
 
 NOTHING = Standing()
-STARTING = Standing(desired=True, scheduled=True, updated=True, rolling=UNAVAILABLE)  # one Pod of the present template, and nothing else
+STARTING = Standing(desired=True, scheduled=True, updated=True, rolling=UNAVAILABLE)  # a single up-to-date Pod that is not ready yet
 READY = Standing(desired=True, scheduled=True, ready=True, available=True, updated=True)
 
 
@@ -54,7 +55,7 @@ class DaemonState:
     def __init__(self) -> None:
         self.pods_on: dict[str, dict[str, None]] = {}
         self.dirty: dict[str, None] = {}
-        self.signature: object = None  # what the standings were worked out for
+        self.signature: object = None  # the template and strategy for which ``standing`` was computed
         self.standing: dict[str, Standing] = {}
         self.counts = [0] * 6  # desired, scheduled, misscheduled, ready, available, updated
         self.create: dict[str, None] = {}
@@ -63,7 +64,7 @@ class DaemonState:
         self.look_again: dict[str, int] = {}
 
     def set(self, node: str, new: Standing) -> None:
-        """Put a node's standing in place of the one it had. O(1)."""
+        """Replace a node's state and update the totals. O(1)."""
         old = self.standing.pop(node, NOTHING)
         if new is not old:
             self.counts = [count + now - before for count, now, before in zip(self.counts, new.flags, old.flags)]
@@ -84,7 +85,7 @@ class DaemonState:
             self.standing[node] = new
 
     def check(self) -> None:
-        """Verify the sums against the standings. Raises AssertionError."""
+        """Verify the totals against the per-node states. Raises AssertionError."""
         for place in range(6):
             assert self.counts[place] == sum(standing.flags[place] for standing in self.standing.values()), (place, self.counts)
         assert set(self.create) == {node for node, standing in self.standing.items() if standing.create}
@@ -93,7 +94,7 @@ class DaemonState:
 
 
 class DaemonPods:
-    """The derived view: ``of(uid)`` is the state of a DaemonSet. The signal DAEMON_NODES says that a node event may matter."""
+    """Derived view of all DaemonSets; ``of(uid)`` returns one's state. Relevant node events set the DAEMON_NODES flag."""
 
     __slots__ = ("_nodes", "_owner_of", "_pods", "states")
 
@@ -102,7 +103,7 @@ class DaemonPods:
         self._owner_of: dict[str, tuple[str, str]] = {}  # Pod key -> (owner uid, node)
         self._nodes = caches.informer("nodes")
         self._nodes.add_keyed_handler(self.on_node)
-        self._pods: Informer | None = caches.informer("pods")  # None: they are followed, as from the first DaemonSet on
+        self._pods: Informer | None = caches.informer("pods")  # None once the Pod handler is registered, at the first DaemonSet
 
     def of(self, uid: str) -> DaemonState:
         """The state of a DaemonSet."""
@@ -115,7 +116,7 @@ class DaemonPods:
         return state
 
     def forget(self, uid: str) -> None:
-        """The DaemonSet is gone; its state goes with its last Pod."""
+        """Drop the state of a deleted DaemonSet, unless it still has Pods."""
         state = self.states.get(uid)
         if state is not None and not state.pods_on:
             del self.states[uid]
@@ -129,10 +130,10 @@ class DaemonPods:
         "status.conditions.Ready=True",
     )
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
-        """A Pod came, changed or went. O(1)."""
+        """Handle a Pod event: mark its node dirty. O(1)."""
         known = self._owner_of.get(key)
         if known is None and (new is None or _has_same_owners(old, new)):
-            return  # by far the most: another controller's, as before
+            return  # common case: still not a DaemonSet's Pod
         if known is not None and old is not None and new is not None and new["spec"] is old["spec"] and _has_same_owners(old, new):
             self.states[known[0]].dirty[known[1]] = None
             return
@@ -159,7 +160,7 @@ class DaemonPods:
 
     @looks_at("metadata.labels", "spec")
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:
-        """A node came, went, or changed what a DaemonSet may ask about it: labels and taints."""
+        """Mark a node dirty in every DaemonSet when it is added, deleted, or changes its labels or taints."""
         if old is not None and new is not None:
             specs = [node.get("spec") or {} for node in (old, new)]
             same_labels = old["metadata"].get("labels") == new["metadata"].get("labels")

@@ -1,7 +1,6 @@
-"""On which nodes a DaemonSet runs, and what its Pods look like there.
+"""Decides which nodes a DaemonSet runs on, and builds its Pods.
 
-A Pod is pinned to its node by node affinity, so that the scheduler still has its say about resources; it tolerates what the node
-lifecycle and the kubelet taint nodes with.
+A Pod is pinned to its node by node affinity, so the scheduler still checks resources. It tolerates the node condition taints.
 
 Upstream: pkg/controller/daemon/daemon_controller.go (NodeShouldRunDaemonPod), daemon/util/daemonset_util.go.
 """
@@ -36,7 +35,7 @@ Terms = Sequence[tuple[Selector, Sequence[Object]]] | None
 
 
 class Template:
-    """The template of one revision, with what is asked of every node worked out once."""
+    """The Pod template of one revision, with its node constraints parsed once."""
 
     __slots__ = ("_affinity", "_metadata", "_node_name", "_part", "_selector", "_spec", "_terms", "hash", "tolerations")
 
@@ -65,7 +64,7 @@ class Template:
         self._part = shared_part(self._spec)
 
     def pod_for(self, node_name: str) -> Object:
-        """The Pod of a node, to be created; everything but its affinity is shared."""
+        """Build the Pod for a node. All but its affinity is shared with the other Pods."""
         affinity = pinned_to(node_name)
         if self._affinity:
             affinity = {**self._affinity, "nodeAffinity": {**(self._affinity.get("nodeAffinity") or {}), **affinity["nodeAffinity"]}}
@@ -73,7 +72,7 @@ class Template:
         return {"kind": "Pod", "apiVersion": "v1", "metadata": self._metadata, "spec": spec}
 
     def fits(self, node: Object) -> tuple[bool, bool]:
-        """(should run there, should go on running there)."""
+        """Return (shouldRun, shouldContinueRunning) for a node."""
         name, labels = node["metadata"]["name"], node["metadata"].get("labels") or {}
         if self._node_name and self._node_name != name:
             return False, False
@@ -94,7 +93,7 @@ class Template:
 
 @lru_cache(PINS_MAX)
 def pinned_to(node_name: str) -> Object:
-    """The affinity for one node: the very same for the Pods of all DaemonSets, so that what it means is worked out once."""
+    """Return the affinity that pins a Pod to a node. All DaemonSets share the object, so it is parsed only once."""
     terms = [{"matchFields": [{"key": NODE_NAME, "operator": "In", "values": [node_name]}]}]
     return {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}
 

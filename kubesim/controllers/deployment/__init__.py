@@ -1,8 +1,8 @@
-"""The Deployment controller: one ReplicaSet per template, and the way from one template to the next.
+"""The Deployment controller: keeps one ReplicaSet per Pod template and rolls out template changes.
 
-A reconcile takes one step and returns: claim ReplicaSets; say paused or resumed; bring the new ReplicaSet's annotations and the
-Deployment's revision up to date; scale, or roll out by the strategy; write the status. What upstream does in one long sync, one write
-after another, is here several reconciles, each on caches that have seen the last one's writes.
+Each reconcile performs the first step that is needed: adopt or release ReplicaSets; set the paused or resumed condition; sync the revision
+annotations; scale or roll out, and write the status. Upstream's single sync is thus several reconciles here, each of which sees the
+previous one's writes in the cache.
 
 Upstream: pkg/controller/deployment (deployment_controller.go, sync.go, recreate.go).
 """
@@ -77,7 +77,7 @@ def replica_set_to_deployments(view: View, old: Object | None, new: Object | Non
 
 
 def deleted_pod_to_deployment(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Deployment of the Recreate strategy waits for its last old Pod to go."""
+    """Enqueue a Recreate Deployment when one of its Pods is deleted: it waits for all old Pods to go."""
     if new is not None or old is None:
         return ()
     owner = controller_of(old)
@@ -144,7 +144,7 @@ def _rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> Rollou
 
 
 def _finish(deployment: Object, intents: Sequence[Intent], written: Written) -> Result:
-    """The intents, then the status if it has to be written."""
+    """Append the status update, if one is needed, to the actions."""
     if written.status is not None:
         intents = [*intents, update(DEPLOYMENTS, {**deployment, "status": written.status}, "status")]
     return Result(intents, written.requeue_after_ns)
@@ -174,7 +174,7 @@ def _recreate(rollout: Rollout, view: View) -> Result:
 
 
 def _old_pods_running(rollout: Rollout, view: View) -> bool:
-    """Whether an old ReplicaSet has a Pod that has not ended, dying ones too."""
+    """Whether an old ReplicaSet still has a running or terminating Pod."""
     owned = view.derived(OwnedPods)
     for replica_set in rollout.old:
         group = owned.group(replica_set["metadata"]["uid"])
@@ -184,7 +184,7 @@ def _old_pods_running(rollout: Rollout, view: View) -> bool:
 
 
 def _create_new(rollout: Rollout, view: View) -> Result:
-    """Create the ReplicaSet of the present template, then say so in the status; a taken name raises the collision count."""
+    """Create the current template's ReplicaSet and record it in the status. A name conflict increments ``collisionCount``."""
     deployment = rollout.deployment
     revision = next_revision(rollout.old)
     replica_set = new_replica_set(deployment, revision)
@@ -216,7 +216,7 @@ def _create_new(rollout: Rollout, view: View) -> Result:
 
 
 def _collided(deployment: Object, known: Object | None) -> Sequence[Intent]:
-    """Count a hash collision, unless the ReplicaSet of that name is the one we wanted and the cache was only late."""
+    """Count a hash collision, unless the existing ReplicaSet is the intended one and the cache was stale."""
     if known is None:
         return ()
     owner = controller_of(known)
@@ -267,7 +267,7 @@ def _with_status_condition(deployment: Object, new: Object) -> Intent:
 
 
 def _claims(deployment: Object, owned: Sequence[Object], view: View) -> list[Intent]:
-    """Adoptions (after a live look whether the Deployment is still there) and releases that are due."""
+    """Adopt and release ReplicaSets. Adoption first checks with a live GET that the Deployment still exists."""
     metadata = deployment["metadata"]
     candidates = [*owned, *view.indexed(REPLICA_SETS, "orphan", metadata["namespace"]).values()]
     found = claim(deployment, candidates, from_object(deployment["spec"]["selector"]).matches)

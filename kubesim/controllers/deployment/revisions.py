@@ -1,4 +1,4 @@
-"""Revisions of a Deployment: annotations, history, the making of a new ReplicaSet, clean-up of old ones, rollback.
+"""Deployment revisions: annotations, building a new ReplicaSet, history clean-up and rollback.
 
 Upstream: pkg/controller/deployment/util/deployment_util.go (SetNewReplicaSetAnnotations, MaxRevision), sync.go (getNewReplicaSet,
 cleanupDeployment), kubectl's rollback.go.
@@ -57,7 +57,7 @@ def with_annotations(obj: Object, annotations: dict[str, str]) -> Object:
 
 
 def replicas_annotations(deployment: Object) -> dict[str, str]:
-    """What proportional scaling wants to remember: the desired replicas, and with surge."""
+    """Return the desired-replicas and max-replicas annotations, which proportional scaling needs."""
     desired = replicas_of(deployment)
     return {DESIRED: str(desired), MAX: str(desired + max_surge(deployment))}
 
@@ -70,7 +70,7 @@ def synced_annotations(deployment: Object, known: dict[str, str], revision: int)
             annotations[key] = value
     old_text = known.get(REVISION, "")
     if old_text and not (old_text.isascii() and old_text.isdigit()):
-        return annotations  # not ours to repair
+        return annotations  # leave a malformed revision alone
     if int(old_text or 0) < revision:
         annotations[REVISION] = str(revision)
         if old_text:
@@ -90,7 +90,7 @@ def _extended_history(history: str, revision: str) -> str | None:
 
 
 def new_replica_set(deployment: Object, revision: int) -> Object:
-    """The ReplicaSet of the present template, without its replicas: hash in name, labels and selector, owner, annotations."""
+    """Build the current template's ReplicaSet, without ``spec.replicas``. Its name, labels and selector carry the template hash."""
     metadata, spec = deployment["metadata"], deployment["spec"]
     template = spec["template"]
     hash_ = template_hash(template, (deployment.get("status") or {}).get("collisionCount"))
@@ -144,7 +144,7 @@ def rolled_back(deployment: Object, former: Object) -> Object:
 
 
 def former_revision(replica_sets: Iterable[Object], to_revision: int) -> Object | None:
-    """The ReplicaSet of a revision; 0 is the last one before the present."""
+    """Return the ReplicaSet of a revision; 0 means the previous revision."""
     ordered = sorted(replica_sets, key=revision_of)
     if to_revision:
         return next((replica_set for replica_set in ordered if revision_of(replica_set) == to_revision), None)

@@ -1,7 +1,8 @@
-"""Rollback by annotation: what is left of ``spec.rollbackTo`` of the first API versions.
+"""Rollback by annotation, the successor of the beta APIs' ``spec.rollbackTo``.
 
-The annotation ``deprecated.deployment.rollback.to`` names a revision (0: the last one before the present). The Deployment gets its
-template and its annotations back, or an event says why not; the annotation goes in both cases.
+``deprecated.deployment.rollback.to`` names a revision (0 for the previous one). The controller restores that revision's template and
+annotations, or records an Event with the reason it cannot. It removes the annotation in both cases.
+
 Upstream: pkg/controller/deployment/rollback.go.
 """
 
@@ -26,7 +27,7 @@ def is_wanted(deployment: Object) -> bool:
 
 
 def roll_back(rollout: Rollout) -> list[Intent]:
-    """Write the former template and say so, or say why nothing is rolled back; without the annotation."""
+    """Restore the requested revision if possible, record an Event and remove the rollback annotation."""
     deployment = rollout.deployment
     name = deployment["metadata"]["name"]
     to_revision = int_annotation(deployment, ROLLBACK_TO) or 0

@@ -59,7 +59,7 @@ def _shrink_old(rollout: Rollout, new: Object) -> list[Intent]:
 
 
 def _shrink_unhealthy(rollout: Rollout, old: list[Object], count_max: int) -> list[Intent]:
-    """Take Pods that are not available from the oldest ReplicaSets first: they cost no availability."""
+    """Scale down unavailable Pods, oldest ReplicaSet first. This does not reduce availability."""
     intents: list[Intent] = []
     for replica_set in old:
         size = replicas_of(replica_set)
@@ -71,10 +71,10 @@ def _shrink_unhealthy(rollout: Rollout, old: list[Object], count_max: int) -> li
 
 
 def _shrink_healthy(rollout: Rollout, old: list[Object], available_min: int) -> list[Intent]:
-    """Take what is available beyond the minimum, from the oldest ReplicaSets first."""
+    """Scale down available Pods in excess of the minimum, oldest ReplicaSet first."""
     intents: list[Intent] = []
-    # A status may be older than the spec: of a ReplicaSet that was told to shrink, what it was told counts. Upstream takes the status
-    # as it is, and takes the same Pods twice when another new one becomes available before the old ReplicaSet has reported.
+    # The status may lag behind a scale-down, so available replicas are capped at spec.replicas. Upstream trusts the status, and so counts
+    # the same Pods twice if a new Pod becomes available before the old ReplicaSet has updated its status.
     counted = (*old, rollout.new) if rollout.new else old
     surplus = sum(min(status_of(each, "availableReplicas"), replicas_of(each)) for each in counted) - available_min
     for replica_set in old:

@@ -1,4 +1,4 @@
-"""A Deployment with its ReplicaSets at one moment, and the numbers that every part of the controller asks of them.
+"""A snapshot of a Deployment and its ReplicaSets, and helpers shared by the Deployment controller's modules.
 
 Upstream: pkg/controller/deployment/util/deployment_util.go.
 """
@@ -17,7 +17,7 @@ NO_LIMIT = 2**31 - 1  # progressDeadlineSeconds and revisionHistoryLimit: this v
 
 
 class Rollout(NamedTuple):
-    """What one reconcile knows: ``new`` is the ReplicaSet of the present template or None, ``old`` are all others, oldest first."""
+    """The input of one reconcile. ``new`` is the current template's ReplicaSet or None; ``old`` are the others, oldest first."""
 
     deployment: Object
     new: Object | None
@@ -42,12 +42,12 @@ def status_of(obj: Object, field: str) -> int:
 
 
 def spec_sum(replica_sets: Iterable[Object]) -> int:
-    """The replicas asked for."""
+    """Return the sum of ``spec.replicas``."""
     return sum([replicas_of(replica_set) for replica_set in replica_sets])
 
 
 def active(replica_sets: Iterable[Object]) -> list[Object]:
-    """Those that ask for Pods."""
+    """Return the ReplicaSets with ``spec.replicas`` above zero."""
     return [replica_set for replica_set in replica_sets if replicas_of(replica_set) > 0]
 
 

@@ -26,7 +26,7 @@ from kubesim.types import Object
 
 
 def scale_intents(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:
-    """Write a size and the replicas annotations, if either differs; a new size is an event of the Deployment."""
+    """Update a ReplicaSet's size and replicas annotations if either differs. A size change records an Event on the Deployment."""
     wanted = replicas_annotations(deployment)
     known = annotations_of(replica_set)
     before = replicas_of(replica_set)
@@ -47,7 +47,7 @@ def resize_intents(deployment: Object, replica_set: Object, replicas: int) -> li
 
 
 def is_scaling_event(rollout: Rollout) -> bool:
-    """Whether an active ReplicaSet remembers another number of desired replicas than the Deployment has."""
+    """Whether an active ReplicaSet's desired-replicas annotation differs from the Deployment's ``spec.replicas``."""
     desired = str(replicas_of(rollout.deployment))
     for replica_set in rollout.all:
         if annotations_of(replica_set).get("deployment.kubernetes.io/desired-replicas", desired) != desired and replicas_of(replica_set):
@@ -56,7 +56,7 @@ def is_scaling_event(rollout: Rollout) -> bool:
 
 
 def scale(rollout: Rollout) -> list[Intent]:
-    """Bring the sizes to a changed number of replicas (or those of a paused Deployment)."""
+    """Resize the ReplicaSets after a change of ``spec.replicas``, or while the Deployment is paused."""
     deployment = rollout.deployment
     desired = replicas_of(deployment)
     only = _active_or_latest(rollout)
@@ -118,7 +118,7 @@ def _active_or_latest(rollout: Rollout) -> Object | None:
 
 
 def _is_saturated(deployment: Object, replica_set: Object | None) -> bool:
-    """Whether the new ReplicaSet has all Pods, all available, and was told of the desired number."""
+    """Whether the ReplicaSet's size, available replicas and desired-replicas annotation all equal the Deployment's replicas."""
     if replica_set is None:
         return False
     desired = replicas_of(deployment)

@@ -23,7 +23,7 @@ Conditions = Sequence[Object]
 
 
 class Written(NamedTuple):
-    """A status to write (None: it stands already), and when to look again for want of progress."""
+    """The status to write (None if unchanged), and the delay until the progress deadline must be checked."""
 
     status: Object | None
     requeue_after_ns: int | None
@@ -49,7 +49,7 @@ def without(conditions: Conditions, type_: str) -> Conditions:
 
 
 def with_condition(conditions: Conditions, new: Object) -> Conditions:
-    """Put a condition last; equal status and reason leave all as it is, equal status keeps the transition time."""
+    """Set a condition, moving it to the end. Same status and reason is a no-op; same status keeps the transition time."""
     known = find(conditions, new["type"])
     if known is not None and known["status"] == new["status"]:
         if known["reason"] == new["reason"]:
@@ -59,7 +59,7 @@ def with_condition(conditions: Conditions, new: Object) -> Conditions:
 
 
 def pause_condition(deployment: Object, now_ns: int) -> Object | None:
-    """The Progressing condition that says paused or resumed, when it has to be said."""
+    """Return the paused or resumed Progressing condition, or None if it needs no update."""
     if progress_deadline_seconds(deployment) is None:
         return None
     known = find((deployment.get("status") or {}).get("conditions"), PROGRESSING)
@@ -138,7 +138,7 @@ def _progress(rollout: Rollout, status: Object, conditions: Conditions) -> Condi
     deployment, now_ns = rollout.deployment, rollout.now_ns
     known = find((deployment.get("status") or {}).get("conditions"), PROGRESSING)
     if known is not None and known["reason"] == NEW_AVAILABLE and status.get("replicas", 0) == status.get("updatedReplicas", 0):
-        return conditions  # complete before: a scaling is no rollout
+        return conditions  # already complete: scaling is not a rollout
     about = f'ReplicaSet "{rollout.new["metadata"]["name"]}"' if rollout.new else f'Deployment "{deployment["metadata"]["name"]}"'
     if is_complete(deployment, status):
         return with_condition(conditions, condition(PROGRESSING, "True", NEW_AVAILABLE, f"{about} has successfully progressed.", now_ns))
@@ -146,7 +146,7 @@ def _progress(rollout: Rollout, status: Object, conditions: Conditions) -> Condi
         new = condition(PROGRESSING, "True", "ReplicaSetUpdated", f"{about} is progressing.", now_ns)
         if known is not None and known["status"] == "True":
             new["lastTransitionTime"] = known["lastTransitionTime"]
-        return [*without(conditions, PROGRESSING), new]  # also an equal one: its lastUpdateTime is when progress was last seen
+        return [*without(conditions, PROGRESSING), new]  # replace even an equal condition: lastUpdateTime marks the last progress
     if _is_timed_out(rollout, find(conditions, PROGRESSING)):
         return with_condition(conditions, condition(PROGRESSING, "False", TIMED_OUT, f"{about} has timed out progressing.", now_ns))
     return conditions
@@ -171,10 +171,9 @@ def _is_timed_out(rollout: Rollout, known: Object | None) -> bool:
 
 
 def _next_look_ns(rollout: Rollout, status: Object) -> int | None:
-    """When the progress deadline will have passed if nothing happens; a second later, as upstream.
+    """Return the delay until one second after the progress deadline, as upstream, or None if no deadline applies.
 
-    None where time alone changes nothing. A rollout that was complete once has no deadline, whatever became of its Pods; upstream looks
-    at it over and over all the same.
+    A rollout that has completed once has no deadline, whatever happens to its Pods later. Upstream keeps requeueing it anyway.
     """
     deadline = progress_deadline_seconds(rollout.deployment)
     known = find((rollout.deployment.get("status") or {}).get("conditions"), PROGRESSING)

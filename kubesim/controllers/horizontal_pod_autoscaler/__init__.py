@@ -1,10 +1,10 @@
-"""The HorizontalPodAutoscaler controller.
+"""The HorizontalPodAutoscaler (HPA) controller.
 
-A usage source says what Pods use (``usage.py``), each metric asks for a number of replicas (``replicas.py``), and the scaling behaviour
-limits the largest (``behaviour.py``).
+``usage.py`` supplies Pod metrics, ``replicas.py`` computes a replica count per metric, and ``behaviour.py`` stabilizes and limits the
+largest count.
 
-Upstream evaluates each autoscaler in full every 15 s. Here a full ``Evaluation`` follows a change of the Pods, the target or the
-autoscaler. In between, only a demand can change: ``Steady`` decides from the last evaluation's sums whether another is needed.
+Upstream evaluates each HPA in full every 15 s. Here a full ``Evaluation`` runs after the Pods, the target or the HPA change. In between
+only the simulated demand can change, and ``Steady`` uses the last evaluation's sums to decide whether another is needed.
 
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
 """
@@ -31,7 +31,7 @@ def by_target(autoscaler: Object) -> tuple[str, ...]:
 
 @looks_at("status.conditions")
 def rivalled(autoscaler: Object) -> tuple[str, ...]:
-    """Index function: the namespace of an autoscaler whose status says that another one selects the same Pods."""
+    """Index function: the namespace of an HPA whose status reports AmbiguousSelector."""
     conditions = (autoscaler.get("status") or {}).get("conditions") or ()
     return (autoscaler["metadata"]["namespace"],) if any(condition.get("reason") == AMBIGUOUS for condition in conditions) else ()
 
@@ -59,13 +59,13 @@ class HorizontalController(ControllerBase):
 
     def __init__(self) -> None:
         self.usage = Usage()
-        self.steady: dict[str, Steady] = {}  # by key, until a Pod changes
+        self.steady: dict[str, Steady] = {}  # by HPA key; dropped when one of its Pods changes
         self.histories: dict[str, History] = {}
-        self.targets: SelectorIndex[str] = SelectorIndex()  # by key what the target selects, once metrics were asked for
+        self.targets: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
         self.late_watches = {RESOURCE: self._on_autoscaler, **dict.fromkeys(SCALED, target_to_autoscalers), "pods": self._on_pod}
 
     def read_from(self, usage: Usage, queue: Callable[[str], object]) -> None:
-        """Use another source of usage; ``queue`` has a key reconciled after a period."""
+        """Set the metrics source. ``queue`` enqueues a key after one sync period."""
 
         def on_change(pod: Object | None) -> None:
             for key in self._unsettled(list(self.histories) if pod is None else self.selecting([pod])) if self.histories else ():
@@ -80,7 +80,7 @@ class HorizontalController(ControllerBase):
         return keys
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Look at an autoscaler, not sooner than a period after the last time. O(its Pods)."""
+        """Evaluate an HPA, at most once per sync period. O(its Pods)."""
         autoscaler = view.get(RESOURCE, key)
         if autoscaler is None:
             self.histories.pop(key, None)
@@ -96,11 +96,11 @@ class HorizontalController(ControllerBase):
 
     def selecting(self, pods: Iterable[Object]) -> list[str]:
         """The keys of the autoscalers whose targets select one of these Pods."""
-        different = {id(labels_of(pod)): pod for pod in pods}.values()  # those of a template share their labels
+        different = {id(labels_of(pod)): pod for pod in pods}.values()  # Pods of one template share a labels object
         return list({key: None for pod in different for key in self.targets.selecting(pod["metadata"]["namespace"], labels_of(pod))})
 
     def _on_autoscaler(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-        """An autoscaler; when it goes, scales something else or has met a rival also those that are its rivals, or may have been."""
+        """Enqueue an HPA. If it was deleted or its target or ambiguity changed, also enqueue HPAs that may select the same Pods."""
         (own,) = own_key(view, old, new)
         selector, namespace = self.targets.selectors.get(own), own.partition("/")[0]
         if selector is None or (old and new and by_target(old) == by_target(new) and rivalled(old) == rivalled(new)):
@@ -111,7 +111,7 @@ class HorizontalController(ControllerBase):
     @only_while_any(RESOURCE)
     @looks_at("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-        """The autoscalers of a Pod that came, went, or changed its readiness, what it asks for or what it uses."""
+        """Enqueue the HPAs that select a changed Pod, for a full evaluation."""
         return self._unsettled(self.selecting(filter(None, (old, new))))
 
 

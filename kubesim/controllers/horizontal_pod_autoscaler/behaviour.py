@@ -1,7 +1,7 @@
-"""What becomes of a recommendation: held back by the recent ones, then by the rate of change, then by the bounds.
+"""Normalizes an HPA recommendation: applies stabilization windows, then scaling rate limits, then the replica bounds.
 
-Without ``behavior`` the highest recommendation of five minutes counts, and a look at most doubles the Pods (or makes them four). With it
-each direction has a window, and policies of so many Pods or percent in a period.
+Without ``spec.behavior``, the highest recommendation of the last five minutes applies, and one sync scales up to at most max(2 x current,
+4). With it, each direction has its own window and its Pods or Percent policies.
 
 Upstream: pkg/controller/podautoscaler/horizontal.go (normalizeDesiredReplicas, normalizeDesiredReplicasWithBehaviors).
 """
@@ -13,7 +13,7 @@ from kubesim.api.kinds.horizontalpodautoscaler import PERIOD_SECONDS_MAX
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
-PERIOD_NS = 15 * SECOND  # from one look to the next
+PERIOD_NS = 15 * SECOND  # the HPA sync period
 DOWN_WINDOW_SECONDS = 300
 TOLERANCE = "0.1"
 UP, DOWN = "scaleUp", "scaleDown"
@@ -40,28 +40,28 @@ def _rules(spec: Object, way: str) -> Object:
 
 
 class History:
-    """What one autoscaler has recommended and changed of late. The size that it finds counts as its first recommendation."""
+    """An HPA's recent recommendations and scale events. The initial replica count is its first recommendation."""
 
     __slots__ = ("_changes", "_recommended", "_stands", "now_ns")
 
     def __init__(self, current: int, now_ns: int) -> None:
-        self.now_ns = now_ns  # of the last look
+        self.now_ns = now_ns  # time of the last evaluation
         self._recommended = [(now_ns, current)]
-        self._stands = False  # whether the last look came to a recommendation
+        self._stands = False  # whether the last evaluation made a recommendation
         self._changes: list[tuple[int, int]] = []  # when, and by how many
 
     def look(self, now_ns: int) -> None:
-        """Begin a look. Those that were left out since the last one, because nothing had changed, would have recommended the same."""
+        """Start an evaluation. Syncs skipped since the last one, because nothing changed, count as repeating its recommendation."""
         if self._stands:
             self._recommended[-1] = (now_ns - PERIOD_NS, self._recommended[-1][1])
         self.now_ns, self._stands = now_ns, False
 
     def scaled(self, change: int) -> None:
-        """Note that the target has so many Pods more now."""
+        """Record a scale event of ``change`` replicas."""
         self._changes = [*self._recent(self._changes, PERIOD_SECONDS_MAX), (self.now_ns, change)]
 
     def stabilized(self, spec: Object, current: int, wanted: int) -> tuple[int, str]:
-        """Note a recommendation; return what the windows make of it, and the reason of the condition AbleToScale."""
+        """Record a recommendation. Return the stabilized count and the reason for the AbleToScale condition."""
         self._stands = True
         recommended = self._recommended
         if recommended and recommended[-1][1] == wanted:  # of equal ones in a row, only the last matters to a window
@@ -78,7 +78,7 @@ class History:
         return stable, "ReadyForNewScale" if stable == wanted else "ScaleUpStabilized" if stable < wanted else "ScaleDownStabilized"
 
     def limited(self, spec: Object, current: int, wanted: int) -> tuple[int, str]:
-        """What rates and bounds leave of a size, and the reason of the condition ScalingLimited."""
+        """Apply the rate limits and replica bounds. Return the count and the reason for the ScalingLimited condition."""
         low, high = spec.get("minReplicas") or 1, spec["maxReplicas"]
         if spec.get("behavior"):
             least, most = self._farthest(_rules(spec, DOWN), current, -1), self._farthest(_rules(spec, UP), current, 1)
@@ -91,12 +91,12 @@ class History:
         return wanted, "DesiredWithinRange"
 
     def counts_changes(self, spec: Object) -> bool:
-        """Whether a policy is going to allow something else, once an earlier change has left its period."""
+        """Whether a scale event is still within a policy's period, so that the limit will change with time."""
         policies = [policy for way in (UP, DOWN) for policy in _rules(spec, way).get("policies", ())]
         return any(self._recent(self._changes, policy["periodSeconds"]) for policy in policies)
 
     def _farthest(self, rules: Object, current: int, sign: int) -> int:
-        """The size up to which, or down to which, the policies of a direction let it go now."""
+        """Return the furthest replica count that one direction's policies allow now."""
         if rules["selectPolicy"] == "Disabled":
             return current
         steps = [sign * (self._allowed(policy, current, sign) - current) for policy in rules["policies"]]

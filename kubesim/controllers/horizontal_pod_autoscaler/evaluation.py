@@ -32,11 +32,11 @@ RESOURCE = "horizontalpodautoscalers.autoscaling"
 SCALED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
 RESOURCE_METRICS = ("Resource", "ContainerResource")
 AMBIGUOUS = "AmbiguousSelector"
-UNKNOWN: Object = {"type": ""}  # how the status shows a metric that could not be had
+UNKNOWN: Object = {"type": ""}  # the status entry of an unavailable metric
 
 
 class Proposal(NamedTuple):
-    """What a metric asks for, and how it is shown in the status; ``error`` if it cannot be had."""
+    """One metric's replica count and status entry, or the ``error`` if it is unavailable."""
 
     replicas: int
     current: Object
@@ -71,7 +71,7 @@ class Evaluation:
         current = target["spec"].get("replicas", 1)
         self.history = self.controller.histories.setdefault(self.key, History(current, self.now_ns))
         self.history.look(self.now_ns)
-        self.status |= {"currentReplicas": current, "currentMetrics": None}  # metrics are those of this look, if it gets that far
+        self.status |= {"currentReplicas": current, "currentMetrics": None}  # refilled if this evaluation fetches metrics
         low, high = self.spec.get("minReplicas") or 1, self.spec["maxReplicas"]
         reason = ""
         if current == 0:
@@ -94,7 +94,7 @@ class Evaluation:
         return Result(self.intents, PERIOD_NS)
 
     def unchanged(self) -> Result:
-        """The end of a look that leaves the target as it is."""
+        """Return the result of an evaluation that does not rescale the target."""
         if self.steady is not None:
             self.controller.steady[self.key] = self.steady
         return Result([*self.intents, *self.written()], PERIOD_NS if self.is_moving or self.varies else None, not self.is_moving)
@@ -108,7 +108,7 @@ class Evaluation:
         return self.view.get(kind.resource, f"{namespace}/{reference['name']}")
 
     def without_target(self, reference: Object) -> Sequence[Intent]:
-        """Ask the apiserver for the scale that is not there, and tell what it says."""
+        """Handle a target that is not in the cache: GET its scale subresource and report the error."""
         kind = KINDS.find_gvk(reference.get("apiVersion", ""), reference["kind"])
         if kind is None:
             group = reference.get("apiVersion", "").rpartition("/")[0]
@@ -117,14 +117,14 @@ class Evaluation:
         return [Burst([request], on_failure=lambda error: self.unscaled(error.message), expected=("NotFound",))]
 
     def unscaled(self, why: str) -> Sequence[Intent]:
-        """Say why the target has no scale."""
+        """Report FailedGetScale in a condition and an Event."""
         self.condition("AbleToScale", "False", "FailedGetScale", f"the HPA controller was unable to get the target's current scale: {why}")
         return [EventIntent(self.autoscaler, "Warning", "FailedGetScale", why), *self.written()]
 
     # -- metrics --
 
     def propose(self, target: Object, current: int) -> tuple[int, str] | None:
-        """The replicas that metrics and behaviours ask for, and why; None when no metric can be had."""
+        """Return the desired replicas and the rescale reason, or None if the metrics do not allow a decision."""
         selector = target["spec"].get("selector") or {}
         matches: Selector = from_object(selector) if "matchLabels" in selector or "matchExpressions" in selector else from_labels(selector)
         pods = list(self.view.selected("pods", target["metadata"]["namespace"], matches).values())
@@ -157,7 +157,7 @@ class Evaluation:
         return self.behave(current, wanted), reason
 
     def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
-        """Whether another autoscaler's target selects some of the Pods too; then neither scales, and says so."""
+        """Whether another HPA's target selects any of the same Pods. If so, report AmbiguousSelector; neither HPA scales."""
         self.controller.targets.set(self.key, selector, (self.autoscaler["metadata"]["namespace"],))
         rivals = [key for key in self.controller.selecting(pods) if self.view.get(RESOURCE, key) is not None]
         if len(rivals) < 2:
@@ -169,7 +169,7 @@ class Evaluation:
         return True
 
     def by_metric(self, metric: Object, pods: Sequence[Object], target: Object) -> Proposal:
-        """What one metric asks for."""
+        """Compute one metric's proposal."""
         source, is_resource = source_of(metric), metric["type"] in RESOURCE_METRICS
         try:
             estimate = self.estimate(metric, pods, target)
@@ -195,7 +195,7 @@ class Evaluation:
         raise NoMetric(no_usage(name, self.view) if is_resource else not_served(metric, namespace))
 
     def samples(self, metric: str, container: str | None, pods: Sequence[Object]) -> Samples:
-        """The samples of the Pods that report a metric: of all their lasting containers, or of one."""
+        """Return each Pod's samples of a metric, for one container or for all containers and sidecars."""
         found = {}
         for pod in pods:
             samples = {} if _has_ended(pod) else self.controller.usage.samples(pod, metric, self.now_ns)
@@ -218,7 +218,7 @@ class Evaluation:
     # -- writes --
 
     def rescale(self, target: Object, current: int, desired: int, reason: str) -> Intent:
-        """Set the target's scale, then say so."""
+        """Update the target's scale subresource, then record an Event and the status."""
         metadata = target["metadata"]
         scale = {
             "kind": "Scale",
@@ -251,7 +251,7 @@ class Evaluation:
         self.conditions = set_condition(self.conditions, condition, format_time(self.now_ns))
 
     def written(self) -> list[Intent]:
-        """The status, if it says something else."""
+        """Return the status update, if the status changed."""
         fields = ("observedGeneration", "lastScaleTime", "currentReplicas", "desiredReplicas", "currentMetrics")
         status = {field: self.status[field] for field in fields if field in self.status}
         status.setdefault("currentMetrics", None)

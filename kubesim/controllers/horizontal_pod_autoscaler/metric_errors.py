@@ -1,4 +1,4 @@
-"""What an autoscaler says about a metric that it cannot get, while no API serves it.
+"""Upstream's error messages for HPA metrics that are unavailable.
 
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go, metrics/client.go).
 """
@@ -13,24 +13,24 @@ NOT_SERVED = "the server could not find the requested resource"
 
 
 def field_of(metric: Object) -> str:
-    """The field of a metric that its type names."""
+    """Return the name of a MetricSpec's source field, such as ``containerResource``."""
     kind: str = metric["type"]
     return kind[:1].lower() + kind[1:]
 
 
 def source_of(metric: Object) -> Object:
-    """The value of that field."""
+    """Return a MetricSpec's source: the value of the field that its type names."""
     source: Object = metric[field_of(metric)]
     return source
 
 
 def kind_of(goal: Object) -> str:
-    """What a resource metric with this target is called."""
+    """Return "usage" or "utilization", as error messages call a resource metric with this target."""
     return "usage" if "averageValue" in goal else "utilization"
 
 
 def no_usage(name: str, view: View) -> str:
-    """Why nothing is known of the usage of a resource: there is no metrics server, or it knows nothing."""
+    """Return the error for a missing resource metric: the metrics API is not registered, or returned nothing."""
     why = "no metrics returned from resource metrics API"
     if view.get("apiservices.apiregistration.k8s.io", RESOURCE_API) is None:
         why = f"unable to fetch metrics from resource metrics API: {NOT_SERVED} (get pods.metrics.k8s.io)"
@@ -38,7 +38,7 @@ def no_usage(name: str, view: View) -> str:
 
 
 def not_served(metric: Object, namespace: str) -> str:
-    """Why a metric of Pods, of another object or from outside the cluster cannot be had."""
+    """Return the error for an unavailable Pods, Object or External metric."""
     source = source_of(metric)
     name = source["metric"]["name"]
     if metric["type"] == "Pods":
@@ -52,7 +52,7 @@ def not_served(metric: Object, namespace: str) -> str:
 
 
 def first_words(metric: Object) -> str:
-    """How the sentence about a metric that could not be had begins."""
+    """Return the prefix of an unavailable metric's error message."""
     kind, source = metric["type"], source_of(metric)
     if kind == "Resource":
         return f"failed to get {source['name']} resource metric value"

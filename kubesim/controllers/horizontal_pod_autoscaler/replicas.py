@@ -46,7 +46,7 @@ class PodsEstimate:
         self._count, self._weight_sum = len(measured), sum(weights[name] for name in measured)
         if not self._weight_sum:
             raise NoMetric("no metrics returned matched known pods")
-        # What is assumed of the other Pods: their number, their weight and their usage.
+        # The Pods without a usable sample, as (count, weight, assumed usage), for each scaling direction.
         self._going_up = len(unready) + len(silent), sum(weights[name] for name in (*unready, *silent)), 0
         self._going_down = len(silent), sum(weights[name] for name in silent), sum(self._busy(weights[name]) for name in silent)
 
@@ -57,7 +57,7 @@ class PodsEstimate:
         return weight * max(100, self._target) // 100 if self._is_utilization else self._target
 
     def _level(self, used: int, weight: int) -> int:
-        """In the unit of the target."""
+        """Convert total usage to the target's unit: percent of requests, or mean per Pod."""
         return used * 100 // weight if self._is_utilization else used // weight
 
     def value(self) -> int:
@@ -109,12 +109,12 @@ Estimate = PodsEstimate | TotalEstimate
 
 
 def counts_later(pod: Object, now_ns: int) -> bool:
-    """Whether the CPU that a Pod uses is going to count by time alone: it has lost its readiness while it was young."""
+    """Whether the end of a Pod's CPU initialization period will make its CPU sample count, without any change to the Pod."""
     return _is_warming_up(pod, now_ns) and not _is_warming_up(pod, now_ns + WARM_UP_NS)
 
 
 def _sorted_out(pods: Sequence[Object], used: Samples, is_cpu: bool, now_ns: int) -> tuple[list[str], list[str], list[str]]:
-    """The names of the Pods that count, that are not ready to, and that have no sample. Failed and terminating Pods are left out."""
+    """Return the names of the measured Pods, the unready Pods and those without a sample. Failed and terminating Pods are skipped."""
     measured, unready, silent = [], [], []
     for pod in pods:
         name, phase = pod["metadata"]["name"], pod["status"].get("phase")
@@ -130,7 +130,7 @@ def _sorted_out(pods: Sequence[Object], used: Samples, is_cpu: bool, now_ns: int
 
 
 def _is_warming_up(pod: Object, now_ns: int) -> bool:
-    """Whether a Pod is not ready, and is young or never was."""
+    """Whether to ignore a Pod's CPU: it is unready, and is either in its initialization period or has never been ready."""
     condition, start = ready_condition(pod), pod["status"].get("startTime")
     if condition is None or not start:
         return True
@@ -145,7 +145,7 @@ def lasting_containers(pod: Object) -> list[Object]:
 
 
 def _request(pod: Object, resource: str, container: str) -> int:
-    """The thousandths that one container asks for, or ("") the Pod: as a whole, else by all that keep running. Raises NoMetric."""
+    """Return a request in milli-units: one container's, or for "" the pod-level request or the containers' sum. Raises NoMetric."""
     name = pod["metadata"]["name"]
     if not container and any(map(resources.is_pod_level, _requests_of(pod["spec"]))):
         whole = resources.pod_requests(pod["spec"])

@@ -9,7 +9,7 @@ from kubesim.controllers.horizontal_pod_autoscaler.replicas import Estimate
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
 
-# The status is refreshed when a metric is off by more than this share, or has stopped at another value; at most once in this time.
+# Refresh the status if a metric differs from it by more than this fraction or has settled at a new value, at most once per period.
 STATUS_TOLERANCE = 0.25
 STATUS_PERIOD_NS = 5 * MINUTE
 IDLE, MOVING = Result((), PERIOD_NS, True), Result((), PERIOD_NS)

@@ -1,5 +1,8 @@
-"""What the HPA controller reads about Pods. This base reads their ``kubesim.dev/usage-*`` annotations; a cluster has a source that asks
-the kubelets and knows the demand."""
+"""The HPA controller's metrics source.
+
+The base class reads Pods' ``kubesim.dev/usage-*`` annotations. A cluster replaces it with one that queries the kubelets and includes the
+simulated demand.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -52,7 +55,7 @@ class Usage:
         return any(curve.changes_after(_age_ns(pod, now_ns)) for _, _, curve in _curves(pod))
 
     def total(self, namespace: str, reference: Object, metric: str) -> Callable[[], int] | None:
-        """Reads an Object or External metric in thousandths: that of the referenced workload, else any in the namespace."""
+        """Return a reader of an Object or External metric in milli-units: the referenced workload's, else any in the namespace."""
         return None
 
     def varies(self, namespace: str) -> bool:

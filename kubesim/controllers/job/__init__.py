@@ -1,8 +1,7 @@
-"""The Job controller: Pods until enough of them have succeeded, each counted exactly once.
+"""The Job controller: runs Pods until enough have succeeded, and counts each Pod exactly once.
 
-A change of a Pod is taken in a second later, together with what else happens until then, as upstream does. A Pod that still has the
-finalizer although its Job is gone or finished loses it ("orphan" keys). Jobs that another controller manages (``spec.managedBy``) are left
-alone.
+Pod events are batched for one second, as upstream. "orphan" keys remove the tracking finalizer from Pods whose Job is deleted or finished.
+Jobs with another controller in ``spec.managedBy`` are ignored.
 
 Upstream: pkg/controller/job/job_controller.go; the sync itself is in ``sync.py``.
 """
@@ -36,7 +35,7 @@ def is_ours(job: Object) -> bool:
 
 @told_by(OWNED_PODS["Job"])
 def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Job of a Pod that changed its state, while it goes on; Jobs that may want an orphan; a Pod that nobody will count any more."""
+    """Enqueue a changed Pod's unfinished Job, the Jobs that may adopt it, and an orphan key if its finalizer is left over."""
     owned, keys = view.derived(OwnedPods), []
     if owned.changed and (old is None or new is None or _matters(old, new)):
         groups = [group for group in owned.changed if group.owner["kind"] == "Job"]
@@ -64,7 +63,7 @@ def _matters(old: Object, new: Object) -> bool:
 
 
 def _is_forgotten(view: View, pod: Object) -> bool:
-    """Whether no Job will take the finalizer off a Pod."""
+    """Whether a Pod has no controller or its Job is deleted or finished, so that no sync will remove its finalizer."""
     reference = controller_of(pod)
     if reference is None or reference["kind"] != "Job":
         return reference is None
@@ -73,13 +72,13 @@ def _is_forgotten(view: View, pod: Object) -> bool:
 
 
 def _goes_on(job: Object | None) -> bool:
-    """Whether a Job still counts its Pods: one that has finished stays so, and one that is not known yet will be told of."""
+    """Whether a Job is cached and unfinished. One that is not cached yet is enqueued by its own add event."""
     return job is not None and not finished_type(job)
 
 
 @looks_at("metadata.generation")
 def job_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Job that comes or wants something else; when it is gone, also its Pods that still have the finalizer."""
+    """Enqueue a Job on creation or a spec change. On deletion, also enqueue its Pods that still have the finalizer."""
     if new is not None:
         return (key_of(new),)
     return (key_of(old), *_tracked_pods(view, old)) if old is not None else ()
@@ -87,7 +86,7 @@ def job_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[
 
 @looks_at("status")
 def report_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Job whose status has changed, mostly by this controller; when it has finished, its Pods that still have the finalizer."""
+    """Enqueue a Job on a status change or, if it has just finished, its Pods that still have the finalizer."""
     if old is None or new is None:
         return ()
     if not finished_type(new):
@@ -96,7 +95,7 @@ def report_to_keys(view: View, old: Object | None, new: Object | None) -> Iterab
 
 
 def _tracked_pods(view: View, job: Object) -> Sequence[str]:
-    """The keys of a Job's Pods that nobody will count."""
+    """Return orphan keys for the Job's Pods that still have the tracking finalizer."""
     group = view.derived(OwnedPods).group(job["metadata"]["uid"])
     pods = ((key, view.get("pods", key)) for key in (group.states if group is not None else ()))
     return [f"{ORPHAN}{key}" for key, pod in pods if pod is not None and is_tracked(pod)]
@@ -147,7 +146,7 @@ class JobController(ControllerBase):
 
 
 def _release_orphan(key: str, view: View) -> Result:
-    """Take the finalizer off a Pod that nobody will count."""
+    """Remove the tracking finalizer from a Pod whose Job is deleted or finished."""
     pod = view.get("pods", key)
     if pod is None or not is_tracked(pod) or not _is_forgotten(view, pod):
         return DONE
@@ -168,7 +167,7 @@ def _roster(job: Object, view: View) -> Roster:
 
 
 def _claims(job: Object, roster: Roster, view: View) -> list[Intent]:
-    """Adoptions (after a live look whether the Job is still there) and releases that are due."""
+    """Adopt and release Pods. Adoption first checks with a live GET that the Job still exists."""
     metadata = job["metadata"]
     selector = from_object(job["spec"]["selector"])
     owned = view.derived(OwnedPods)

@@ -12,7 +12,7 @@ UNKNOWN = -1
 
 
 def parse(text: str, completions: int) -> set[int]:
-    """The indexes below ``completions`` of a text; what cannot be read ends it, as upstream."""
+    """Parse the indexes below ``completions``. Parsing stops at the first malformed part."""
     found: set[int] = set()
     for part in text.split(",") if text else ():
         first, dash, last = part.partition("-")

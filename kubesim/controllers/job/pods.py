@@ -1,4 +1,4 @@
-"""The Pods of a Job: what counts as failed, when they ended, how long to wait before the next, and what a new one looks like.
+"""Helpers for a Job's Pods: failure and finish time, back-off, and building new Pods.
 
 Upstream: pkg/controller/job (job_controller.go, backoff_utils.go, indexed_job_utils.go).
 """
@@ -27,7 +27,7 @@ def is_tracked(pod: Object) -> bool:
 
 
 def replaces_only_failed(job: Object) -> bool:
-    """Whether a Pod is replaced when it has failed, and not already when it is being deleted."""
+    """Whether ``podReplacementPolicy`` is Failed, so that terminating Pods are not replaced yet."""
     return job["spec"].get("podReplacementPolicy") == "Failed"
 
 
@@ -78,7 +78,7 @@ def failure_count(pod: Object, annotation: str = FAILURE_COUNT) -> int:
 
 
 def absolute_failure_count(pod: Object) -> int:
-    """Failures that count and failures that do not."""
+    """Return the index's earlier failures, including those ignored by the Pod failure policy."""
     return failure_count(pod) + failure_count(pod, IGNORED_COUNT)
 
 
@@ -90,7 +90,7 @@ def restarts_of(pod: Object) -> int:
 
 
 class Maker:
-    """Makes the Pods of one Job; they share what is equal."""
+    """Builds the Pods of one Job, sharing the parts that are identical."""
 
     __slots__ = ("_base", "_indexed", "_job", "_spec")
 
@@ -110,7 +110,7 @@ class Maker:
         self._spec = _with_index_variable(template["spec"]) if self._indexed else template["spec"]
 
     def pod(self, index: int, failures: int | None = None, ignored: int = 0) -> Object:
-        """The next Pod, of an index if the Job is indexed; ``failures`` is set with a limit per index."""
+        """Build a Pod, for ``index`` if the Job is indexed. ``failures`` is given when ``backoffLimitPerIndex`` is set."""
         if not self._indexed:
             return {"kind": "Pod", "apiVersion": "v1", "metadata": self._base, "spec": self._spec}
         name = self._job["metadata"]["name"]

@@ -1,4 +1,4 @@
-"""What a Job's policies say about failed Pods and succeeded indexes.
+"""Evaluates a Job's ``podFailurePolicy`` and ``successPolicy``.
 
 Upstream: pkg/controller/job/pod_failure_policy.go, success_policy.go.
 """
@@ -11,7 +11,7 @@ from kubesim.types import Object
 
 
 class Verdict(NamedTuple):
-    """What the failure policy says about a Pod: a message if the Job fails, whether the failure counts, and the action (empty: none)."""
+    """The failure policy's result for a Pod: a message if the Job must fail, whether the failure counts, and the action or ""."""
 
     message: str
     counts: bool

@@ -1,6 +1,6 @@
-"""The Pods of a Job as its sync needs them, kept by difference: who is active, and who has ended and is not done with.
+"""An incrementally updated index of a Job's active Pods, and of its terminating or not yet counted Pods.
 
-A Pod that has ended and lost its finalizer is counted, and nobody looks at it again; so a sync costs what has changed, not what the Job is.
+A terminal Pod without the tracking finalizer has been counted and is dropped, so a sync's cost does not grow with the Job's size.
 """
 
 from collections.abc import Iterable, Iterator
@@ -14,22 +14,22 @@ from kubesim.types import Object
 
 
 class Roster:
-    """Pods by key, those that changed last at the end. ``update`` brings it up to date."""
+    """A Job's Pods by key, the most recently changed last."""
 
     __slots__ = ("_selector", "active", "active_of_index", "ended", "ready", "restarts", "strangers", "tracked")
 
     def __init__(self, job: Object) -> None:
         self._selector = from_object(job["spec"]["selector"])
         self.active: dict[str, Object] = {}
-        self.active_of_index: dict[int, int] = {}  # index -> its active Pods
-        self.ready = 0  # active ones
-        self.ended: dict[str, Object] = {}  # or being deleted; without those that are done with
-        self.strangers: dict[str, Object] = {}  # not matched by the selector, which cannot change
+        self.active_of_index: dict[int, int] = {}  # completion index -> number of active Pods
+        self.ready = 0  # number of active Pods that are ready
+        self.ended: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
+        self.strangers: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
         self.tracked: dict[str, None] = {}  # uids of Pods with the finalizer
-        self.restarts: dict[str, int] = {}  # of the containers of a Pod that runs or waits to, if there were any
+        self.restarts: dict[str, int] = {}  # container restarts of each Running or Pending Pod that has any
 
     def update(self, keys: Iterable[str], view: View) -> None:
-        """Take in the present state of some Pods. O(1) each."""
+        """Refresh these Pods from the cache. O(1) each."""
         for key in keys:
             self._forget(key)
             pod = view.get("pods", key)
@@ -37,7 +37,7 @@ class Roster:
                 self._note(key, pod)
 
     def all(self) -> Iterator[Object]:
-        """Every Pod that is not done with."""
+        """Yield the ended Pods, then the active ones."""
         yield from self.ended.values()
         yield from self.active.values()
 
@@ -71,7 +71,7 @@ class Roster:
         self.restarts.pop(key, None)
 
     def _count(self, pod: Object, sign: int) -> None:
-        """Count an active Pod, or take it back."""
+        """Add an active Pod to the counts (``sign`` 1) or subtract it (-1)."""
         self.ready += sign * is_ready(pod)
         index = index_of(pod)
         count = self.active_of_index.get(index, 0) + sign

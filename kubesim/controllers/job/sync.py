@@ -1,10 +1,8 @@
-"""One sync of a Job: from its Pods to Pods to create or delete, finalizers to remove, and the status, in the order that counts each Pod
-once.
+"""One sync of a Job: creates and deletes Pods, removes their finalizers and updates the status.
 
-The order is what makes the count exact whenever the controller stops: first the uids of ended Pods are written to
-``status.uncountedTerminatedPods`` together with the counters known so far, then the finalizers of those Pods are removed, then the uids
-move into the counters. Only when nothing is uncounted and no Pod is terminating does the interim condition (SuccessCriteriaMet,
-FailureTarget) become the terminal one (Complete, Failed).
+The order of writes counts each Pod exactly once, even across a controller crash. First the uids of finished Pods are written to
+``status.uncountedTerminatedPods``, then their finalizers are removed, then the uids move into the counters. The interim condition
+(SuccessCriteriaMet, FailureTarget) is followed by the terminal one (Complete, Failed) only when no Pod is uncounted or terminating.
 
 Upstream: pkg/controller/job/job_controller.go (syncJob, manageJob, trackJobStatusAndRemoveFinalizers, enactJobFinished).
 """
@@ -46,7 +44,7 @@ STATUS_ORDER = (
     "conditions", "startTime", "completionTime", "active", "succeeded", "failed", "terminating", "completedIndexes", "failedIndexes",
     "uncountedTerminatedPods", "ready",
 )  # fmt: skip
-Record = tuple[int, int]  # failures in a row, when the last one ended
+Record = tuple[int, int]  # (consecutive failures, finish time of the last)
 
 
 def find(conditions: Iterable[Object] | None, type_: str) -> Object | None:
@@ -67,7 +65,7 @@ def finished_type(job: Object) -> str:
 
 
 class Sync:
-    """The sync of one Job; ``record`` is what is known of its failures in a row, ``keep(record)`` stores the new one."""
+    """One sync of a Job. ``record`` is its back-off state, and ``keep(record)`` stores the updated one."""
 
     def __init__(self, job: Object, roster: Roster, record: Record, keep: Callable[[Record], None], maker: Maker, now_ns: int) -> None:
         self.job = job
@@ -91,11 +89,11 @@ class Sync:
         self.ready = roster.ready
         self.terminating = sum(1 for pod in self.ended if is_terminating(pod))
         self.requeue_ns: int | None = None
-        self.condition: Object | None = None  # how the Job ends
+        self.condition: Object | None = None  # the interim condition, once the Job's outcome is decided
         self.flush = False
         self.before: list[Intent] = []  # Pods to create or delete
-        self.said: list[Intent] = []  # the events that follow
-        self.unmade = 0  # of the Pods to create
+        self.said: list[Intent] = []  # Events recorded after those requests
+        self.unmade = 0  # Pod creations that have not succeeded yet
         self.removals: list[Object] = []  # ended Pods that lose their finalizer
         self.succeeded_before: set[int] = set()
         self.succeeded_indexes: set[int] = set()
@@ -106,7 +104,7 @@ class Sync:
     # -- the sync --
 
     def result(self) -> Result:
-        """All intents of this sync."""
+        """Run the sync and return its actions."""
         if "startTime" not in self.status and not self.suspended:
             self.status["startTime"] = self.now
         new_succeeded = self.unseen("succeeded", lambda pod: phase_of(pod) == "Succeeded")
@@ -129,11 +127,11 @@ class Sync:
         )
         self.flush = self.flush or self.active_count != (was["active"] or 0)
         self.status |= counts
-        before, self.before = self.before, []  # what follows on a Burst knows this sync: both ways it would be a cycle
+        before, self.before = self.before, []  # Burst callbacks refer to this sync, so keeping the list would form a reference cycle
         return Result([*before, *self.said, *self.tracked()], self.requeue_ns)
 
     def unseen(self, field: str, fits: Callable[[Object], bool]) -> list[Object]:
-        """Ended Pods that are in no count yet."""
+        """Return the finished Pods that match ``fits`` and are neither counted nor listed as uncounted."""
         if not self.ended:
             return []
         counted = self.uncounted[field]
@@ -192,14 +190,14 @@ class Sync:
                 self.again(left_ns)
 
     def past_limit_of_restarts(self, limit: int) -> bool:
-        """Whether containers that restart in place have used the limit up."""
+        """Whether container restarts under ``restartPolicy: OnFailure`` have reached the backoff limit."""
         if self.spec["template"]["spec"].get("restartPolicy") != "OnFailure":
             return False
         restarts = sum(self.roster.restarts.values())
         return restarts > 0 if limit == 0 else restarts >= limit
 
     def number(self) -> None:
-        """Work out succeeded and failed indexes, and what follows from them."""
+        """Compute the succeeded and failed indexes, and decide the Job's outcome from them if possible."""
         completions = self.completions or 0
         self.succeeded_before = numbers.parse(self.status.get("completedIndexes", ""), completions)
         tracked = [pod for pod in self.ended if is_tracked(pod) and self.has_index(pod)]
@@ -223,14 +221,14 @@ class Sync:
                 self.condition = self.new_condition("SuccessCriteriaMet", "SuccessPolicy", message)
 
     def is_index_failed(self, pod: Object) -> bool:
-        """Whether a failed Pod was the last one that its index may have."""
+        """Whether this Pod's failure fails its index, by a FailIndex rule or ``backoffLimitPerIndex``."""
         if not is_failed(pod, self.job):
             return False
         found = verdict(self.spec.get("podFailurePolicy"), pod)
         return found.action == "FailIndex" or (found.counts and failure_count(pod) >= self.spec["backoffLimitPerIndex"])
 
     def kept_for_replacement(self, tracked: Sequence[Object]) -> dict[int, Object]:
-        """The last failed Pod of every index that gets another one: it tells the next one how often the index has failed."""
+        """Return the last failed Pod of each index that awaits a retry. It is kept because it carries the index's failure count."""
         active = self.roster.active_of_index
         kept: dict[int, Object] = {}
         for pod in tracked:
@@ -260,7 +258,7 @@ class Sync:
             self.suspend_or_resume()
 
     def suspend_or_resume(self) -> None:
-        """Say so when the Job has been suspended or resumed."""
+        """Update the Suspended condition and record an Event when ``spec.suspend`` has changed."""
         known = next((each for each in self.status.get("conditions") or () if each["type"] == "Suspended"), None)
         if self.suspended and (known is None or known["status"] != "True"):
             self.set_condition(self.new_condition("Suspended", "JobSuspended", "Job suspended"))
@@ -292,7 +290,7 @@ class Sync:
             self.create_pods(min(missing, PODS_PER_SYNC_MAX))
 
     def surplus(self, at_least: int) -> list[Object]:
-        """Pods of an index that another Pod has too or that the Job does not have, then those that are missed least."""
+        """Choose at least ``at_least`` Pods to delete: those with a duplicate or invalid index, then others in deletion order."""
         doomed: list[Object] = []
         left: Sequence[Object] = list(self.roster.active.values()) if at_least or self.is_crowded() else ()
         if self.indexed and left:
@@ -312,7 +310,7 @@ class Sync:
         return doomed
 
     def is_crowded(self) -> bool:
-        """Whether an active Pod of an indexed Job is one too many for its index, or has none."""
+        """Whether an indexed Job has an active Pod with a duplicate or invalid index."""
         indexes = self.roster.active_of_index
         return self.indexed and (len(indexes) < self.active_count or not all(0 <= index < (self.completions or 0) for index in indexes))
 
@@ -342,7 +340,7 @@ class Sync:
         self.before.append(Burst(requests, created, self.said_failure("FailedCreate", "Error creating"), self.after_creating))
 
     def due(self, chosen: Sequence[int]) -> list[int]:
-        """With a limit per index, the indexes whose back-off is over; if there are none, wait for the first."""
+        """Return the indexes whose per-index back-off has expired. If there are none, requeue for the earliest."""
         if not self.per_index:
             return list(chosen)
         waits = {index: self.wait_of(index) for index in chosen}
@@ -352,12 +350,12 @@ class Sync:
         return now
 
     def wait_of(self, index: int) -> int:
-        """The back-off that is left of an index."""
+        """Return an index's remaining back-off in ns."""
         last = self.delayed.get(index)
         return 0 if last is None else backoff_left_ns(absolute_failure_count(last) + 1, finished_ns(last), self.now_ns)
 
     def pod_of(self, index: int) -> Object:
-        """A Pod, knowing how often its index has failed."""
+        """Build the Pod for an index, annotated with the index's failure counts."""
         if not self.per_index:
             return self.maker.pod(index)
         last = self.delayed.get(index)
@@ -392,11 +390,11 @@ class Sync:
         return patch("pods", metadata["namespace"], metadata["name"], body, "strategic")
 
     def said_failure(self, reason: str, what: str) -> Callable[[ApiError], Sequence[Intent]]:
-        """The event about a failure."""
+        """Return the callback that records the Event for a failed request."""
         return lambda error: [EventIntent(self.job, "Warning", reason, f"{what}: {error.message}")]
 
     def after_creating(self, error: ApiError | None) -> Sequence[Intent]:
-        """When not all Pods could be created, those that are there are reported all the same; then the key is tried again."""
+        """After a failed creation, still write the status with the Pods that were created. The key is then retried."""
         if error is None:
             return ()
         self.status["active"] = self.active_count - self.unmade
@@ -407,7 +405,7 @@ class Sync:
     def tracked(self) -> list[Intent]:
         """Write what is uncounted, take the finalizers off, move the uids into the counters, end the Job if it is over."""
         if not (self.flush or self.ended or self.indexed or self.condition or any(self.uncounted.values()) or any(self.record)):
-            return []  # it runs
+            return []  # nothing to count or write
         self.move_counted(self.status, ())
         self.removals, reached_limit = self.collect()
         self.status["uncountedTerminatedPods"] = self.counted_later()
@@ -452,13 +450,13 @@ class Sync:
         return {field: list(found) for field, found in self.uncounted.items() if found}
 
     def collect(self) -> tuple[list[Object], bool]:
-        """Note the ended Pods as uncounted, and choose those that lose their finalizer."""
+        """Record finished Pods as uncounted. Return the Pods whose finalizer to remove, and whether UNCOUNTED_MAX was reached."""
         removals: list[Object] = []
         newly_succeeded: set[int] = set()
         policy = self.spec.get("podFailurePolicy")
         failing = self.condition is not None and self.condition["type"] == "FailureTarget"
         is_over = self.condition is not None or bool(self.job["metadata"].get("deletionTimestamp"))
-        pods = list(self.roster.all()) if is_over else self.ended  # else no Pod that is active is over
+        pods = list(self.roster.all()) if is_over else self.ended  # active Pods lose their finalizer only when the Job ends
         pods = sorted(pods, key=index_of) if self.indexed else pods
         for pod in pods:
             if not is_tracked(pod):
@@ -484,13 +482,13 @@ class Sync:
         return removals, False
 
     def may_release(self, pod: Object, failed: bool) -> bool:
-        """Whether a Pod is over, as far as the Job is concerned."""
+        """Whether a Pod's tracking finalizer may be removed."""
         if self.job["metadata"].get("deletionTimestamp") or self.condition is not None or phase_of(pod) == "Succeeded":
             return True
         return failed and self.delayed.get(index_of(pod)) is not pod
 
     def interim_conditions(self) -> Object | None:
-        """Add the interim condition; the terminal one that follows it, None if the Job goes on."""
+        """Add the interim condition and return the matching terminal one, or None if the outcome is undecided."""
         condition = self.condition
         if condition is None:
             return None
@@ -541,7 +539,7 @@ class Sync:
     # -- helpers --
 
     def again(self, delay_ns: int) -> None:
-        """Look at the Job again after a time."""
+        """Requeue the Job after a delay. The shortest delay wins."""
         self.requeue_ns = delay_ns if self.requeue_ns is None else min(self.requeue_ns, delay_ns)
 
     def new_condition(self, type_: str, reason: str, message: str) -> Object:

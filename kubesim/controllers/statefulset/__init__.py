@@ -1,8 +1,8 @@
-"""The StatefulSet controller: Pods with names, one after another, each with its claims; its updates from the highest ordinal down.
+"""The StatefulSet controller: manages Pods with stable ordinals and their PVCs, and updates them from the highest ordinal down.
 
-A reconcile takes one step and returns: claim Pods and revisions; bring the revision of the present template up to date; do what the plan
-(``plan.py``) says next; write the status; drop history. What the plan decides hangs on the Pods alone, so a controller that was
-stopped anywhere goes on where it was.
+Each reconcile performs the first step that is needed: adopt or release Pods and ControllerRevisions; sync the current template's revision;
+carry out the plan (``plan.py``) and write the status; trim the history. The plan depends only on cluster state, so a restarted controller
+resumes where it stopped.
 
 Upstream: pkg/controller/statefulset (stateful_set.go, stateful_set_control.go, stateful_set_status_updater.go).
 """
@@ -74,7 +74,7 @@ class StatefulSetController(ControllerBase):
         self._memo = PatchMemo()
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Take the next step of a StatefulSet. O(Pods that changed or want something), O(its Pods) with claims or ``minReadySeconds``."""
+        """Take the next step of a StatefulSet. O(changed or unhealthy Pods), or O(its Pods) with PVCs or ``minReadySeconds``."""
         stateful_set = view.get(RESOURCE, key)
         if stateful_set is None:
             return DONE
@@ -86,7 +86,7 @@ class StatefulSetController(ControllerBase):
         data = self._memo.current(stateful_set, revisions, lambda: _newest_equal(stateful_set, revisions))
         if data is None or data is not revisions[-1]:
             intent = _revision_intent(stateful_set, revisions, data)
-            # Of a set that is being deleted the garbage collector takes the revision away again.
+            # No requeue for a terminating set: the garbage collector would delete the revision again.
             return Result([intent] if stateful_set["metadata"].get("deletionTimestamp") else [intent, Again(0)])
         return _Sync(stateful_set, revisions, roster, view, now_ns).result()
 
@@ -98,7 +98,7 @@ def _newest_equal(stateful_set: Object, revisions: Sequence[Object]) -> Object |
 
 
 def _revision_intent(stateful_set: Object, revisions: Sequence[Object], known: Object | None) -> Intent:
-    """Create the revision of the present template, or give an old one the next number; a taken name raises the collision count."""
+    """Create the current template's revision, or renumber an equal older one. A name conflict increments ``collisionCount``."""
     number = next_number(revisions)
     if known is not None:
         return update(REVISIONS, {**known, "revision": number})
@@ -126,7 +126,7 @@ def _roster(stateful_set: Object, view: View) -> Roster:
 
 
 def _claims(stateful_set: Object, roster: Roster, view: View) -> list[Intent]:
-    """Adoptions (after a live look whether the set is still there) and releases of Pods and revisions."""
+    """Adopt and release Pods and revisions. Adoption first checks with a live GET that the StatefulSet still exists."""
     metadata = stateful_set["metadata"]
     uid, namespace = metadata["uid"], metadata["namespace"]
     selector = selector_of(stateful_set)
@@ -152,7 +152,7 @@ def _claims(stateful_set: Object, roster: Roster, view: View) -> list[Intent]:
 
 
 class _Sync:
-    """One step, once Pods and revisions are claimed and the revision of the present template is there."""
+    """One sync of a StatefulSet whose Pods and revisions are claimed and whose update revision exists."""
 
     def __init__(self, stateful_set: Object, revisions: Sequence[Object], roster: Roster, view: View, now_ns: int) -> None:
         self.set = stateful_set
@@ -167,7 +167,7 @@ class _Sync:
         self.wait_ns: int | None = None
 
     def result(self) -> Result:
-        """The intents: claims, Pods, status, history."""
+        """Return the actions for PVCs, Pods, the status and the revision history."""
         status = self.counted_status()
         if self.set["metadata"].get("deletionTimestamp"):
             return Result(self.status_intents(status), self.wait_ns)
@@ -182,7 +182,7 @@ class _Sync:
         return Result(intents, min(waits) if waits else None)
 
     def actions(self, found: Plan, status: Object) -> list[Intent]:
-        """Everything that the plan wants, and the status after it, however it ends."""
+        """Return the plan's requests, followed by a status update whether they succeed or fail."""
         claims, pods, refused = self.creations(found)
         mend = [intent for pod in found.mend for intent in self.mending(pod)]
         if templates_of(self.set):
@@ -209,7 +209,7 @@ class _Sync:
         return intents
 
     def creations(self, found: Plan) -> tuple[list[Request], list[Request], list[Intent]]:
-        """The claims and Pods to create, and what is said of Pods that have to wait until a claim of that name is gone."""
+        """Return the PVC creates, the Pod creates, and Events for Pods that are blocked by a terminating PVC."""
         claims: list[Request] = []
         pods: list[Request] = []
         refused: list[Intent] = []
@@ -239,18 +239,18 @@ class _Sync:
         return new_pod(self.set, template, revision["metadata"]["name"], ordinal)
 
     def is_mended(self, pod: Object) -> bool:
-        """Whether identity and ownership of the claims are as they should be."""
+        """Whether the Pod's identity label and its PVCs' owner references are correct."""
         if not identity_matches(pod):
             return False
         return not templates_of(self.set) or not ownership_updates(self.set, pod, self.view)
 
     def may_create(self, ordinal: int) -> bool:
-        """Whether no claim of a former Pod of the ordinal is about to go."""
+        """Whether the ordinal's Pod may be created: none of its PVCs is still owned by a previous Pod."""
         name = f"{self.set['metadata']['name']}-{ordinal}"
         return not templates_of(self.set) or not is_stale(self.set, ordinal, name, self.view)
 
     def mending(self, pod: Object) -> list[Intent]:
-        """What mends a Pod; of one that stays it is told. The claims of a Pod that has not started are looked after anyway."""
+        """Repair a Pod's identity labels and PVC owners, with an Event if it is in range. ``actions`` handles a Pending Pod's PVCs."""
         is_pending = member_of(pod).phase == "Pending"
         intents: list[Intent] = [] if is_pending else [*ownership_updates(self.set, pod, self.view)]
         ordinal = ordinal_of(self.set, pod)
@@ -273,12 +273,12 @@ class _Sync:
         return next((claim.removeprefix(f"{name}-") for name in names if claim.startswith(f"{name}-{self.set['metadata']['name']}-")), "")
 
     def claimed(self, claim: Object) -> Sequence[Intent]:
-        """Tell of a new claim."""
+        """Return the Event for a created PVC."""
         name = claim["metadata"]["name"]
         return [self.event("Normal", "Create", self.pod_of(name), "success", f"Claim {name} ")]
 
     def not_claimed(self, error: ApiError) -> Sequence[Intent]:
-        """Tell of a claim that could not be made, and of the Pod that is not made for it."""
+        """Return the Events for a failed PVC creation and for the Pod that it blocks."""
         if error.reason == "AlreadyExists":
             return ()
         name = (error.details or {}).get("name", "")
@@ -289,7 +289,7 @@ class _Sync:
         return events
 
     def said(self, verb: str) -> Callable[[Object], Sequence[Intent]]:
-        """Tell of a Pod that was created or deleted."""
+        """Return the callback that records the Event for a created or deleted Pod."""
 
         def on_success(outcome: Object) -> Sequence[Intent]:
             name = outcome["metadata"].get("name") or outcome.get("details", {}).get("name", "")
@@ -298,7 +298,7 @@ class _Sync:
         return on_success
 
     def failed(self, verb: str, requests: Sequence[Request]) -> Callable[[ApiError], Sequence[Intent]]:
-        """Tell of a Pod that could not be created or deleted. A name that is taken is tried again in silence."""
+        """Return the callback that records the Event for a failed Pod request. AlreadyExists is retried without an Event."""
 
         def on_failure(error: ApiError) -> Sequence[Intent]:
             if error.reason == "AlreadyExists":
@@ -309,7 +309,7 @@ class _Sync:
         return on_failure
 
     def counted_status(self) -> Object:
-        """The status as the Pods are, fields in upstream's order."""
+        """Compute the status from the Pods. Fields are in upstream's order."""
         current, target = self.current_revision["metadata"]["name"], self.update_revision["metadata"]["name"]
         roster, min_ready_seconds = self.roster, self.set["spec"].get("minReadySeconds", 0)
         ready = available = len(roster.ready)
@@ -337,7 +337,7 @@ class _Sync:
         return [update(RESOURCE, {**self.set, "status": status}, "status")]
 
     def superfluous_history(self, status: Object) -> list[Intent]:
-        """Delete revisions that no Pod is of, the oldest first, beyond the limit."""
+        """Delete the oldest unused revisions beyond ``revisionHistoryLimit``."""
         limit = self.set["spec"].get("revisionHistoryLimit", 10)
         if len(self.revisions) <= limit:
             return []

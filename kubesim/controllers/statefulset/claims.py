@@ -1,11 +1,11 @@
 """The claims of a StatefulSet's Pods: made from templates, kept or deleted with the Pod or with the set as the retention policy says.
 
-Deletion is the garbage collector's: the policy only decides whom the claim is owned by.
+The garbage collector does the deleting; the policy only sets the owner reference:
 
     whenScaled  whenDeleted  owner of the claim of a Pod in range / out of range
-    Retain      Retain       nobody / nobody
+    Retain      Retain       none / none
     Retain      Delete       the set / the set
-    Delete      Retain       nobody / the Pod
+    Delete      Retain       none / the Pod
     Delete      Delete       the set / the Pod
 
 Upstream: pkg/controller/statefulset/stateful_set_utils.go (updateClaimOwnerRefForSetAndPod), stateful_pod_control.go.
@@ -28,7 +28,7 @@ def templates_of(stateful_set: Object) -> Sequence[Object]:
 
 
 def policy_of(stateful_set: Object) -> tuple[bool, bool]:
-    """Whether claims go when the set is scaled down, and when it is deleted."""
+    """Return whether PVCs are deleted (whenScaled, whenDeleted)."""
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     return policy.get("whenScaled") == "Delete", policy.get("whenDeleted") == "Delete"
 
@@ -40,7 +40,7 @@ def in_range(stateful_set: Object, ordinal: int) -> bool:
 
 
 def wanted_owner(stateful_set: Object, pod: Object) -> Object | None:
-    """Who should own the claims of a Pod."""
+    """Return the owner that the retention policy gives a Pod's PVCs: the Pod, the StatefulSet or None."""
     when_scaled, when_deleted = policy_of(stateful_set)
     if when_scaled and not in_range(stateful_set, ordinal_of(stateful_set, pod)):
         return pod
@@ -48,7 +48,7 @@ def wanted_owner(stateful_set: Object, pod: Object) -> Object | None:
 
 
 def references_of(claim: Object, stateful_set: Object, pod: Object) -> list[Object]:
-    """The owner references that a claim should have: others' stay, ours by the policy unless somebody else controls it."""
+    """Return a PVC's desired owner references: unrelated ones, plus the policy's owner unless it has another controller."""
     name, set_name = pod["metadata"]["name"], stateful_set["metadata"]["name"]
     ours = (("Pod", name), ("StatefulSet", set_name))
     others = [
@@ -77,7 +77,7 @@ def new_claim(stateful_set: Object, template: Object, ordinal: int, pod: Object)
 
 
 def missing_claims(stateful_set: Object, pod: Object, view: View) -> list[Request]:
-    """Creates for the claims that a Pod needs and that are not there."""
+    """Return create requests for a Pod's missing PVCs."""
     namespace = stateful_set["metadata"]["namespace"]
     ordinal = ordinal_of(stateful_set, pod)
     return [
@@ -88,7 +88,7 @@ def missing_claims(stateful_set: Object, pod: Object, view: View) -> list[Reques
 
 
 def dying_claim(stateful_set: Object, ordinal: int, view: View) -> str:
-    """The name of a claim of an ordinal that is being deleted: no Pod is made for it until a new one can be. Empty without any."""
+    """Return the name of a terminating PVC of the ordinal, which blocks creating its Pod, or ""."""
     for template in templates_of(stateful_set):
         name = claim_name(stateful_set, template, ordinal)
         claim = view.get(CLAIMS, f"{stateful_set['metadata']['namespace']}/{name}")
@@ -113,7 +113,7 @@ def is_stale(stateful_set: Object, ordinal: int, pod_name: str, view: View) -> b
 
 
 def ownership_updates(stateful_set: Object, pod: Object, view: View) -> list[Request]:
-    """Updates for the claims of a Pod whose owner is not the one that the policy wants. Who belongs to a former set or Pod goes with it."""
+    """Return updates that align a Pod's PVC owners with the retention policy. PVCs owned by a previous set or Pod are left to the GC."""
     namespace = stateful_set["metadata"]["namespace"]
     ordinal = ordinal_of(stateful_set, pod)
     uids = {(kind, owner["metadata"]["name"]): owner["metadata"]["uid"] for kind, owner in (("Pod", pod), ("StatefulSet", stateful_set))}

@@ -1,10 +1,11 @@
-"""What to do next about a StatefulSet's Pods: a pure function of the set and its roster.
+"""Plans the next changes to a StatefulSet's Pods, as a pure function of the set and its Pod index.
 
-One pass over the wanted ordinals from the lowest, then over the condemned (ordinals that are not wanted) from the highest, then the update
-from the highest ordinal down to the partition. With OrderedReady the pass ends at the first Pod that is not as it should be: at
-any time one Pod is on its way. With Parallel all are, and only the update goes one by one. Who wants nothing is left out.
+It visits the desired ordinals in ascending order, then the condemned (out-of-range) ones in descending order, then updates from the highest
+ordinal down to the partition. OrderedReady stops at the first Pod that needs action or is unavailable. Parallel handles all at once, except
+that updates go one by one. Ordinals that need nothing are skipped.
 
-The gate MaxUnavailableStatefulSet is off: an outdated Pod is replaced whatever its state, once all above it are updated and available.
+The MaxUnavailableStatefulSet gate is off: an outdated Pod is replaced, whatever its state, once all Pods above it are updated and
+available.
 
 Upstream: pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet, processReplica, processCondemned,
 updateStatefulSetAfterInvariantEstablished).
@@ -21,8 +22,9 @@ from kubesim.types import Object
 
 
 class Plan(NamedTuple):
-    """Ordinals to create, Pods to delete, Pods that may lack their claims, Pods to mend; when to look again; whether the last one is
-    deleted because it is outdated.
+    """The ordinals to create, and the Pods to delete, to check for missing PVCs (``unclaimed``) and to repair (``mend``).
+
+    ``is_update`` means that the last Pod in ``delete`` is being replaced by a rolling update.
     """
 
     create: list[int]
@@ -34,7 +36,7 @@ class Plan(NamedTuple):
 
 
 class _Pass:
-    """One pass; ``step_*`` return whether it ends here."""
+    """One planning pass. Each ``step_*`` method returns whether the pass must stop."""
 
     def __init__(
         self, stateful_set: Object, roster: Roster, now_ns: int, is_mended: Callable[[Object], bool], may_create: Callable[[int], bool]
@@ -53,23 +55,23 @@ class _Pass:
         self.requeue_ns: int | None = None
 
     def wanted(self) -> Iterable[int]:
-        """The wanted ordinals that something may have to be done about, the lowest first. O(result), if somebody asks for all of it."""
+        """Return the desired ordinals that may need action, in ascending order. Missing ones are generated lazily."""
         if self.min_ready_seconds or self.set["spec"].get("volumeClaimTemplates"):
-            return range(self.start, self.end)  # claims and time change without a change of the Pod
+            return range(self.start, self.end)  # PVCs and availability can change without a Pod event
         restless = set(self.within(self.roster.broken))
         if self.monotonic:
             restless.update(self.within(self.roster.unhealthy))
         return merge(sorted(restless), self.missing())
 
     def within(self, ordinals: list[int]) -> list[int]:
-        """Those of a sorted list that are wanted."""
+        """Return the ordinals of a sorted list that are in the desired range."""
         return ordinals[bisect_left(ordinals, self.start) : bisect_left(ordinals, self.end)]
 
     def missing(self) -> Iterator[int]:
         """The wanted ordinals without a Pod, the lowest first. O(log n) up to the first."""
         ordinals = self.roster.ordinals
         first, stop = bisect_left(ordinals, self.start), bisect_left(ordinals, self.end)
-        shift = self.start - first  # as long as none is missing, the ordinal at a place is the place and this
+        shift = self.start - first  # before the first gap, ordinals[i] == i + shift
         gap = bisect_left(range(stop), True, first, key=lambda place: ordinals[place] != place + shift)
         expected = gap + shift
         for place in range(gap, stop):
@@ -85,7 +87,7 @@ class _Pass:
         return wait_ns != 0
 
     def step_replica(self, ordinal: int) -> bool:
-        """Look at one wanted ordinal."""
+        """Plan one ordinal in the desired range."""
         pod = self.roster.pods.get(ordinal)
         if pod is None:
             if self.may_create(ordinal):
@@ -110,7 +112,7 @@ class _Pass:
         return False
 
     def step_condemned(self, pod: Object, first_unavailable: Object | None) -> bool:
-        """Look at one Pod that is not wanted any more."""
+        """Plan one Pod outside the desired range."""
         member = member_of(pod)
         if member.is_terminating:
             return self.monotonic
@@ -146,7 +148,7 @@ class _Pass:
         return self.done(is_update=True)
 
     def outdated(self, update_revision: str) -> Object | None:
-        """The Pod to replace next: the highest outdated one, if nobody above it has to be waited for. O(log n) without minReadySeconds."""
+        """Return the highest outdated Pod if all Pods above it are available, else None. O(log n) without minReadySeconds."""
         strategy = self.set["spec"].get("updateStrategy") or {}
         if strategy.get("type") == "OnDelete":
             return None
@@ -164,11 +166,11 @@ class _Pass:
         return not self.min_ready_seconds or all(self.is_available(self.roster.pods[each]) for each in above)
 
     def is_available(self, pod: Object) -> bool:
-        """Whether a Pod is ready for long enough, and stays."""
+        """Whether a Pod has been ready for ``minReadySeconds`` and is not terminating."""
         return member_of(pod).is_healthy and available_in_ns(pod, self.min_ready_seconds, self.now_ns) == 0
 
     def done(self, is_update: bool = False) -> Plan:
-        """The plan with what is known at the end."""
+        """Return the finished plan."""
         return self.plan._replace(requeue_ns=self.requeue_ns, is_update=is_update)
 
 
@@ -180,7 +182,8 @@ def plan(
     is_mended: Callable[[Object], bool],
     may_create: Callable[[int], bool],
 ) -> Plan:
-    """What to do next. ``is_mended(pod)``: identity and claims are as they should be; ``may_create(ordinal)``: no claim of a former Pod is
-    left.
+    """Plan the next changes to a StatefulSet's Pods.
+
+    ``is_mended(pod)`` checks a Pod's identity and PVC owners. ``may_create(ordinal)`` checks that no previous Pod still owns its PVCs.
     """
     return _Pass(stateful_set, roster, now_ns, is_mended, may_create).run(update_revision)

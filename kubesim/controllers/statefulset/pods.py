@@ -1,4 +1,4 @@
-"""The Pods of a StatefulSet: their names, what makes them who they are, and what state they are in.
+"""Helpers for a StatefulSet's Pods: names, ordinals, identity and state.
 
 Upstream: pkg/controller/statefulset/stateful_set_utils.go.
 """
@@ -12,7 +12,7 @@ from kubesim.controllers.revision_history import POD_LABEL
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
-MEMBERS_MAX = 16_384  # Pods whose facts are remembered
+MEMBERS_MAX = 16_384  # size of the cache of parsed Pods
 ORDINAL_DIGITS_MAX = 10
 ENDED = ("Failed", "Succeeded")
 NAME_LABEL, INDEX_LABEL = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
@@ -34,13 +34,13 @@ def name_of(stateful_set: Object, ordinal: int) -> str:
 
 
 def ordinal_in(name: str) -> tuple[str, int]:
-    """(the name of the set that a Pod's name speaks of, the ordinal): -1 when there is none."""
+    """Split a Pod name into (StatefulSet name, ordinal). The ordinal is -1 if there is none."""
     parent, _, digits = name.rpartition("-")
     return parent, int(digits) if digits.isascii() and digits.isdigit() and len(digits) <= ORDINAL_DIGITS_MAX else -1
 
 
 class Member:
-    """What a sync asks of a Pod, over and over: worked out once for each version of it."""
+    """The Pod fields that a sync reads repeatedly, parsed once per Pod version."""
 
     __slots__ = ("has_identity", "is_healthy", "is_running_and_ready", "is_terminating", "ordinal", "parent", "phase", "revision")
 
@@ -100,7 +100,7 @@ def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int)
 
 
 def identity_matches(pod: Object) -> bool:
-    """Whether a Pod carries its name as a label. (Its name cannot be another: it was found by it.)"""
+    """Whether the pod-name label matches. The name itself needs no check, since the Pod was looked up by it."""
     return member_of(pod).has_identity
 
 

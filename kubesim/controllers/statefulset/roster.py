@@ -1,7 +1,7 @@
-"""The Pods of a StatefulSet by ordinal, and by what may have to be done about them: kept by difference.
+"""An incrementally updated index of a StatefulSet's Pods, by ordinal and by state.
 
-A sync takes in the Pods that changed since the last one, counts by lengths, and looks only at ordinals that want something: a set of 5,000
-Pods that become ready one by one costs the same per Pod as one of five. The lists of ordinals are sorted.
+A sync applies the Pod changes since the last one, takes counts from list lengths, and visits only ordinals that need action. A Pod event
+therefore costs about the same with 5,000 Pods as with five. All lists of ordinals are sorted.
 """
 
 from bisect import bisect_left, insort
@@ -15,7 +15,7 @@ from kubesim.types import Object
 
 
 class Roster:
-    """``update`` brings it up to date; Pods whose names are none of the set's are left out."""
+    """A StatefulSet's Pods by ordinal. Pods that are not named ``<set>-<ordinal>`` are left out."""
 
     __slots__ = ("_parent", "_selector", "_uid", "broken", "by_revision", "created", "ordinals", "pods", "ready", "strangers", "unhealthy")
 
@@ -25,15 +25,15 @@ class Roster:
         self._selector = from_object(stateful_set["spec"]["selector"])
         self.strangers: dict[str, None] = {}  # keys of Pods that the selector does not match (it cannot change)
         self.pods: dict[int, Object] = {}
-        self.ordinals: list[int] = []  # of all
+        self.ordinals: list[int] = []  # of all Pods
         self.unhealthy: list[int] = []
-        self.broken: list[int] = []  # ended, or without its identity: something is to be done whatever the others are like
+        self.broken: list[int] = []  # terminal, or with a wrong pod-name label: needs action under either policy
         self.ready: list[int] = []  # running and ready, also while being deleted
-        self.created: int = 0  # with a phase
+        self.created: int = 0  # number of Pods that have a phase
         self.by_revision: dict[str, list[int]] = {}  # created and not being deleted
 
     def update(self, keys: Iterable[str], view: View) -> None:
-        """Take in the present state of some Pods, by key. O(log n) each."""
+        """Refresh these Pods from the cache. O(log n) each."""
         for key in keys:
             pod = view.get("pods", key)
             if pod is not None and controller_uid_of(pod) != self._uid:
@@ -55,7 +55,7 @@ class Roster:
                     insort(ordinals, ordinal)
 
     def _lists_of(self, ordinal: int, member: Member, sign: int) -> Iterator[list[int]]:
-        """The lists that a Pod stands in."""
+        """Yield the lists that a Pod belongs in, and adjust ``created`` by ``sign``."""
         yield self.ordinals
         if not member.is_healthy:
             yield self.unhealthy

@@ -68,7 +68,7 @@ def mismatch(volume: Object, claim: Object) -> str:
 
 
 def _unfit(volume: Object, claim: Object) -> str:
-    """Why a volume cannot be used as a claim wants to."""
+    """Return why a PV's volume mode or access modes do not satisfy a claim, or ""."""
     if volume["spec"].get("volumeMode", "Filesystem") != claim["spec"].get("volumeMode", "Filesystem"):
         return "incompatible volumeMode"
     if not set(claim["spec"].get("accessModes") or ()) <= set(volume["spec"].get("accessModes") or ()):
@@ -77,9 +77,9 @@ def _unfit(volume: Object, claim: Object) -> str:
 
 
 def best_match(claim: Object, volumes: Iterable[Object], delayed: bool) -> Object | None:
-    """The volume that satisfies a claim with the fewest access modes: one that is reserved for it, of whatever class, else the smallest.
+    """Return the best PV for a claim: the fewest access modes, then one pre-bound to it (of any class), then the smallest.
 
-    ``delayed``: only what is reserved; the scheduler chooses among the others. O(volumes).
+    With ``delayed`` binding only pre-bound volumes match; the scheduler chooses among the others. O(volumes).
     """
     selector = claim["spec"].get("selector")
     matches = from_object(selector).matches if selector else None
@@ -106,7 +106,7 @@ def _is_free(volume: Object) -> bool:
 @only_for("volumes")
 @looks_at("spec.volumes")
 def claims_of_pod(pod: Object) -> tuple[str, ...]:
-    """Index function: the keys of the claims that a Pod uses, also those made for it."""
+    """Index function: the keys of a Pod's PVCs, including those of its ephemeral volumes."""
     volumes = pod["spec"].get("volumes")
     if not volumes:
         return ()

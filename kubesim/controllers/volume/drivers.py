@@ -1,6 +1,6 @@
-"""What the simulated drivers keep in mind: how full they are, what they are busy with, and by which labels nodes differ.
+"""State of the simulated CSI drivers: used capacity, topology segments and operations in progress.
 
-The first and the last are derived views, kept by difference.
+Capacity and segments are derived views, updated incrementally from informer events.
 """
 
 from collections import Counter
@@ -12,7 +12,7 @@ from kubesim.client.informer import looks_at
 from kubesim.controllers.volume import PROVISIONED_BY, VOLUMES, annotations_of
 from kubesim.types import Object
 
-Slot = tuple[str, str]  # a driver, and a segment of its topology: the value of its label, "" without one
+Slot = tuple[str, str]  # (driver, topology segment); a segment is a value of the topology label, or "" without one
 
 
 def segment_of(volume: Object) -> str:
@@ -28,7 +28,7 @@ def segments_of(capacity: Object) -> set[str]:
 
 
 class Usage:
-    """The bytes that the drivers have given out, by driver and by class in each segment. O(1) per change and question."""
+    """Provisioned bytes per topology segment, by driver and by class. O(1) per update and query."""
 
     def __init__(self) -> None:
         self._bytes: Counter[Slot] = Counter()
@@ -36,20 +36,20 @@ class Usage:
         self._by_volume: dict[str, tuple[Slot, str, int]] = {}
 
     def free_bytes(self, name: str, driver: StorageDriver, segment: str) -> int | None:
-        """What is left in a segment; None: there is no end."""
+        """Return a driver's free bytes in a segment, or None if it is unlimited."""
         return None if driver.capacity_bytes is None else max(driver.capacity_bytes - self._bytes[name, segment], 0)
 
     def taken_of(self, capacity: Object) -> int:
-        """What the volumes in a given CSIStorageCapacity take."""
+        """Return the bytes that volumes use of a supplied CSIStorageCapacity."""
         classes = str(annotations_of(capacity).get(SHARED_BY, capacity["storageClassName"])).split(",")
         return sum(self._class_bytes[name, segment] for name in classes for segment in segments_of(capacity) or (None,))
 
     def left_of(self, capacity: Object) -> int:
-        """What a given CSIStorageCapacity has left."""
+        """Return the free bytes of a supplied CSIStorageCapacity."""
         return max(quantity.value(annotations_of(capacity)[TOTAL]) - self.taken_of(capacity), 0)
 
     def note(self, volume: Object | None, name: str) -> None:
-        """A volume takes its space from the moment at which its driver makes it, before the caches show it; None gives it back."""
+        """Record a volume's size, or release it with None. The provisioner calls this before the cache has the volume."""
         if name in self._by_volume:
             slot, storage_class, size = self._by_volume.pop(name)
             self._count(slot, storage_class, -size)
@@ -84,7 +84,7 @@ class Segments:
         caches.informer("nodes").add_keyed_handler(self._on_node)
 
     def of(self, driver: StorageDriver) -> list[str]:
-        """The segments of a driver's topology; one without a name when it has none."""
+        """Return a driver's topology segments, or [""] if it has no topology key."""
         return sorted(self._counts.get(driver.topology_key, ())) if driver.topology_key else [""]
 
     def counts(self) -> dict[str, int]:
@@ -102,7 +102,7 @@ class Segments:
 
 
 class Operations:
-    """What a driver is busy with: each operation takes its time once."""
+    """Deadlines of the simulated driver operations in progress."""
 
     def __init__(self) -> None:
         self._due_ns: dict[str, int] = {}
@@ -112,7 +112,7 @@ class Operations:
         return key in self._due_ns
 
     def left_ns(self, key: str, now_ns: int, span_ns: int) -> int:
-        """How long an operation still takes, from its first question on; 0 when it is done, and then it is forgotten."""
+        """Return an operation's remaining time, starting it on the first call. Return 0, and forget it, once it is done."""
         due_ns = self._due_ns.setdefault(key, now_ns + span_ns)
         if due_ns > now_ns:
             return due_ns - now_ns
@@ -120,5 +120,5 @@ class Operations:
         return 0
 
     def drop(self, key: str) -> None:
-        """Nobody wants it any more."""
+        """Cancel an operation."""
         self._due_ns.pop(key, None)

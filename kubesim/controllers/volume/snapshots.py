@@ -20,7 +20,7 @@ REFERENCE = mapping(apiVersion=TEXT, fieldPath=TEXT, kind=TEXT, name=TEXT, names
 
 
 def _one_of(first: str, second: str) -> Object:
-    """An object with one of two texts."""
+    """Return the schema of an object that has exactly one of two string fields."""
     rule = {"rule": f"has(self.{first}) != has(self.{second})", "message": f"exactly one of {first} and {second} must be set"}
     return {**mapping(**{first: TEXT, second: TEXT}), "x-kubernetes-validations": [rule]}
 
