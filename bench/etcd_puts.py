@@ -20,7 +20,6 @@ from bench.etcd_null import NullServer
 from bench.figures import cpu_seconds, figure, markdown
 from tests.server.etcd.members import Debian, Member, Zygote
 
-ROUNDS = 5
 PUTS = {1: 2_000, 16: 8_000, 128: 12_800}
 PREFIX, PREFIX_END = b"/registry/load/", b"/registry/load0"
 PAGE_KEYS = 2_000
@@ -99,12 +98,15 @@ def expected_digest(clients: int, rounds: list[int]) -> str:
 
 
 @click.command()
-def main() -> None:
+@click.option("--rounds", type=click.IntRange(1), default=5, help="Load each server so often, and take the median.")
+@click.option("--scale", type=click.FloatRange(0.1), default=1.0, help="Multiply the number of puts in a round.")
+def main(rounds: int, scale: float) -> None:
     """Print the rate, the latency and the CPU time of both servers."""
-    click.echo(measure())
+    PUTS.update({clients: int(count * scale) for clients, count in PUTS.items()})
+    click.echo(measure(rounds))
 
 
-def measure() -> str:
+def measure(rounds: int) -> str:
     """Measure, and return the table."""
     if not shutil.which("etcd"):
         sys.exit("this benchmark needs etcd on PATH")
@@ -122,7 +124,7 @@ def measure() -> str:
                 flags = {} if is_synced else {"unsafe_no_fsync": "true"}
                 member = Debian(place, **flags) if server == "etcd" else Member(zygote, place, **flags)
                 benches[server, is_synced] = Bench(member.start(), clients)
-            for _ in range(ROUNDS):  # one after the other, so that a busy minute is everybody's
+            for _ in range(rounds):  # one after the other, so that a busy minute is everybody's
                 for bench in benches.values():
                     bench.round()
             digests = {bench.check() for bench in benches.values()}
