@@ -1,1 +1,1 @@
-"""What stands around a cluster: load balancers and the address that they share."""
+"""Infrastructure outside the cluster: layer 4 load balancers and their shared virtual IP."""

@@ -1,10 +1,7 @@
-"""Which backend a new connection goes to, and which backends are well: pure, as haproxy decides it.
+"""Backend selection and health tracking, modelled on HAProxy.
 
-- round robin: the healthy backends in turn;
-- least connections: the one with the fewest open connections, the next in turn among equals;
-- source hash: the same backend for the same client as long as the set of healthy ones stays.
-
-A backend is taken out after ``fall`` failed checks in a row, and taken in again after ``rise`` good ones.
+The algorithms are round robin, least connections (ties go round-robin) and source hash (stable while the set of healthy backends is). A
+backend is marked down after ``fall`` consecutive failed checks, and up after ``rise`` successful ones.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,7 +16,7 @@ ALGORITHMS = (ROUND_ROBIN, LEAST_CONNECTIONS, SOURCE_HASH)
 
 @dataclass(frozen=True, slots=True)
 class HealthCheck:
-    """How backends are looked after; the defaults are haproxy's."""
+    """Health check settings, with HAProxy's defaults."""
 
     interval_ns: int = 2 * SECOND
     timeout_ns: int = 2 * SECOND
@@ -27,14 +24,14 @@ class HealthCheck:
     fall: int = 3
 
     def __post_init__(self) -> None:
-        """Raise ValueError, naming the field, for what cannot work."""
+        """Raise ValueError for a field below 1."""
         for field in ("interval_ns", "timeout_ns", "rise", "fall"):
             if getattr(self, field) < 1:
                 raise ValueError(f"{field} is {getattr(self, field)}; expected at least 1")
 
 
 class Health:
-    """What is known of one backend.
+    """The health state of one backend.
 
     >>> health = Health(HealthCheck(rise=2, fall=3))
     >>> [health.note(False) for _ in range(3)], health.is_up
@@ -56,7 +53,7 @@ class Health:
         return not self._streak
 
     def note(self, is_good: bool) -> bool:
-        """Take the result of a check; whether the backend has changed sides."""
+        """Record a check's result, and return whether it flipped ``is_up``."""
         if is_good == self.is_up:
             self._streak = 0
             return False

@@ -1,11 +1,12 @@
-"""A load balancer for connections (layer 4) as haproxy and keepalived are one: a host of the network that passes messages on.
+"""A layer 4 load balancer on the simulated network, modelled on HAProxy with keepalived.
 
-A client sends ``("c", connection, payload)`` to whoever holds the virtual address; the first message of a connection opens it and chooses
-its backend, which gets ``("c", (client, connection), payload)`` and answers ``("s", (client, connection), payload)``. A connection that a
-balancer does not know (it was opened at the other one), whose backend is down or whose backend hangs up is answered ``("closed",
-connection)``; ``("refused", connection)`` when there is no healthy backend, so that nothing can have happened.
+A client sends ``("c", connection, payload)`` to the holder of the virtual IP. The first message opens the connection and picks a backend,
+which receives ``("c", (client, connection), payload)`` and replies ``("s", (client, connection), payload)``.
 
-Backends are asked ``("health", number)`` and answer ``("healthy", number, is_ready)``; balancers tell each other ``("vrrp", priority)``.
+The client gets ``("closed", connection)`` if this balancer does not know the connection (it was opened on a peer), or if the backend is
+down or closed it. It gets ``("refused", connection)`` if no backend is healthy, which guarantees that the request had no effect.
+
+A health check is ``("health", number)``, with the reply ``("healthy", number, is_ready)``. Peers exchange ``("vrrp", priority)``.
 """
 
 from collections.abc import Collection, Sequence
@@ -21,7 +22,7 @@ Connection = tuple[str, Any]  # (client's host, its number)
 
 
 class VirtualAddress:
-    """An address that one of several hosts holds: what the network has learnt by the last gratuitous ARP."""
+    """A virtual IP. ``holder`` is the host that sent the last gratuitous ARP."""
 
     def __init__(self, kernel: Kernel, holder: str) -> None:
         self._kernel = kernel
@@ -77,10 +78,10 @@ class LoadBalancer:
         self._vrrp_timer, self._check_timer, self._check_timeout = Timer(kernel), Timer(kernel), Timer(kernel)
         network.add_host(host, self.receive)
 
-    # -- life
+    # -- lifecycle
 
     def start(self) -> None:
-        """Start: all backends are taken for healthy until the checks say otherwise, as haproxy does."""
+        """Start the balancer. As in HAProxy, backends count as healthy until checks fail."""
         self._network.announce_fault()
         self._epoch += 1
         self.is_running = True
@@ -93,12 +94,12 @@ class LoadBalancer:
         self._later(self._check_timer, self.check.interval_ns, self._look_at_backends)
 
     def restart(self) -> None:
-        """Start unless it runs."""
+        """Start the balancer if it is stopped."""
         if not self.is_running:
             self.start()
 
     def stop(self, power_lost: bool = False) -> None:
-        """End at once; with the power nobody is told, else connections are reset."""
+        """Stop at once. Open connections are reset, unless ``power_lost`` makes the stop silent."""
         self._network.announce_fault()
         if self.is_running and not power_lost:
             for connection in list(self.connections):
@@ -107,13 +108,13 @@ class LoadBalancer:
         self._paused = None
 
     def pause(self) -> None:
-        """Stop doing anything, as SIGSTOP does; what comes in waits."""
+        """Freeze the process, like SIGSTOP. Messages and timers are queued."""
         self._network.announce_fault()
         if self.is_running and self._paused is None:
             self._paused = []
 
     def resume(self) -> None:
-        """Go on with what has waited."""
+        """Unfreeze the process and handle the queued messages and timers."""
         held, self._paused = self._paused or [], None
         for function, arguments in held:
             function(*arguments)
@@ -152,7 +153,7 @@ class LoadBalancer:
         self._vrrp.deadline_ns += skipped_ns
         self._vrrp_timer.resume_later(skipped_ns)
 
-    # -- the address
+    # -- virtual IP
 
     def _look_at_address(self) -> None:
         now_ns = self._kernel.now_ns
@@ -162,7 +163,7 @@ class LoadBalancer:
         self._later(self._vrrp_timer, max(self._vrrp.deadline_ns - now_ns, 0), self._look_at_address)
 
     def _claim(self) -> None:
-        """Take the address, if anybody hears the ARP: a host that is cut off tells nobody."""
+        """Take the virtual IP, unless this host is isolated and its gratuitous ARP would reach no other."""
         if any(self._network.reaches(self.host, other) for other in (*self.peers, *self.backends)):
             self.address.claim(self.host)
 
@@ -175,7 +176,7 @@ class LoadBalancer:
         if self._vrrp.hear(priority, source > self.host, self._kernel.now_ns):
             self._advertise()
         if self._vrrp.is_master and self._vrrp.is_master == was_master:
-            self._claim()  # keepalived repeats its ARP when it hears a lower one
+            self._claim()  # keepalived repeats its ARP after a lower-priority advertisement
 
     # -- backends
 

@@ -1,9 +1,8 @@
-"""Who holds a virtual address: VRRP version 3 (RFC 5798) as keepalived runs it, one instance per balancer. Pure: told the time and what it
-hears, it says what to send and when to look again.
+"""Virtual IP election by VRRP version 3 (RFC 5798), as in keepalived: a state machine per balancer, without I/O.
 
-The master advertises every ``interval_ns``. A backup that hears nothing for three intervals and its skew, (256 - priority) / 256 of an
-interval, takes the address: the higher the priority, the sooner. A master that hears a higher priority steps back; a backup that hears a
-lower one ignores it and takes over, unless ``preempt`` is off. Priority 0 is the farewell of a master that stops: only the skew is waited.
+The master advertises every ``interval_ns``. A backup takes over after three silent intervals plus its skew of (256 - priority) / 256
+intervals, so the highest priority goes first. A master that receives a higher priority becomes a backup. With ``preempt``, a backup ignores
+lower-priority advertisements and so takes over. Priority 0 means that the master is stopping; backups then wait only their skew.
 """
 
 from dataclasses import dataclass
@@ -16,7 +15,7 @@ PRIORITY_MAX = 254
 
 @dataclass(frozen=True, slots=True)
 class VrrpSettings:
-    """One balancer's part; the higher ``priority`` wins."""
+    """One balancer's VRRP settings. The highest ``priority`` wins."""
 
     priority: int = 100
     interval_ns: int = SECOND
@@ -31,12 +30,12 @@ class VrrpSettings:
 
     @property
     def skew_ns(self) -> int:
-        """How much longer than three intervals this one waits."""
+        """Skew_Time: the wait beyond three intervals, which is shorter for a higher priority."""
         return (256 - self.priority) * self.interval_ns // 256
 
     @property
     def down_ns(self) -> int:
-        """How long a silent master is believed in."""
+        """Master_Down_Interval: how long a backup waits without an advertisement before it takes over."""
         return 3 * self.interval_ns + self.skew_ns
 
 
@@ -63,7 +62,7 @@ class Vrrp:
         return self.state == MASTER
 
     def expire(self, now_ns: int) -> bool:
-        """Its time has come: whether to advertise. A backup becomes master by it."""
+        """Handle the timer, and return whether to advertise. A backup becomes master at its deadline."""
         if now_ns < self.deadline_ns:
             return False
         self.state = MASTER
@@ -71,7 +70,7 @@ class Vrrp:
         return True
 
     def hear(self, priority: int, is_greater: bool, now_ns: int) -> bool:
-        """Take an advertisement; whether to answer with one's own. ``is_greater``: the sender's address wins between equals."""
+        """Handle an advertisement, and return whether to send one in reply. ``is_greater``: the sender's address wins a tie."""
         settings = self.settings
         if self.state == MASTER:
             if priority == 0:

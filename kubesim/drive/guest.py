@@ -28,7 +28,7 @@ class Guest:
         if not 0 < factor < float("inf"):
             raise ValueError(f"factor is {factor}; expected a finite number above 0: virtual seconds per real second")
         self.kernel, self.factor = kernel, factor
-        self.is_watched: Callable[[], bool] = bool  # whether a client has to see each instant of ``advance``
+        self.is_watched: Callable[[], bool] = bool  # whether ``advance`` must yield to the loop after each instant
         self.work: list[Callable[[], object]] = []
         self.flush: list[Callable[[], object]] = []
         self._loop, self._clock_ns, self._slice_events = loop, clock_ns, slice_events
@@ -38,7 +38,7 @@ class Guest:
         self._is_scheduled = self._is_stopped = False
 
     def now_ns(self) -> int:
-        """The time that the kernel should have."""
+        """Return the virtual time that corresponds to the wall clock now."""
         elapsed_ns = self._clock_ns() - self._clock_start_ns
         return self._start_ns + (elapsed_ns if self.factor == 1.0 else int(elapsed_ns * self.factor))
 
@@ -88,6 +88,6 @@ class Guest:
         return held
 
     def stop(self) -> None:
-        """Run nothing any more."""
+        """Stop running the kernel."""
         self._is_stopped = True
         self._set_timer(-1)

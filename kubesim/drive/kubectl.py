@@ -93,7 +93,8 @@ class Dumper:
             except OSError as error:
                 raise SnapshotError(f"{command[0]} cannot be run: {error.strerror}; install kubectl, or name it with --kubectl") from None
             with process:
-                while process.stderr and (chunk := os.read(process.stderr.fileno(), MESSAGE_BYTES_MAX)):  # a prompt ends no line
+                # not by line: a prompt has no newline
+                while process.stderr and (chunk := os.read(process.stderr.fileno(), MESSAGE_BYTES_MAX)):
                     lines += [line for line in chunk.decode(errors="replace").splitlines() if line.strip()]
                     self._pass_on(chunk.decode(errors="replace"))
             output.seek(0)

@@ -13,7 +13,7 @@ from kubesim.kernel.loop import Kernel
 QUIET = "quiet"  # nothing is left to do
 DEADLINE = "deadline"  # the time asked for has come
 PREDICATE = "predicate"  # the condition asked for holds
-STOPPED = "stopped"  # somebody called kernel.stop()
+STOPPED = "stopped"  # an event handler called kernel.stop()
 
 # For a process that kubesim owns. A run creates almost no cyclic garbage, so frequent collections only rescan live objects.
 GC_THRESHOLDS = (100_000, 50, 10)
@@ -21,14 +21,14 @@ GC_THRESHOLDS = (100_000, 50, 10)
 
 @contextmanager
 def session(kernel: Kernel) -> Iterator[None]:
-    """Run a kernel inside: Ctrl-C held back to the end of the present event and raised then."""
-    if kernel.is_running:  # a spawned function has called, inside the session of the driver
+    """Wrap a kernel run: defer Ctrl-C until the current event ends, then raise KeyboardInterrupt."""
+    if kernel.is_running:  # a nested call from a spawned function; the driver's session is already open
         yield
         return
     if not kernel.dispatched_count:  # a new simulation, so an earlier one may be garbage by now
         POSTPONEMENT.catch_up()
     with POSTPONEMENT.during_call(), interruptible(kernel) as interrupted:
-        kernel.stopped()  # a stop() from before this run has stopped nothing
+        kernel.stopped()  # clear a stop() left over from before this run
         yield
         if interrupted():
             raise KeyboardInterrupt
@@ -51,10 +51,10 @@ def steady_collector() -> Iterator[None]:
 
 @contextmanager
 def interruptible(kernel: Kernel) -> Iterator[Callable[[], bool]]:
-    """Turn Ctrl-C inside an event into ``kernel.stop()``; gives a function that says whether that happened.
+    """Turn Ctrl-C during an event into ``kernel.stop()``. Yields a function that returns whether that happened.
 
-    Between events, and the second time, Ctrl-C interrupts at once. Only where Python's own handler is in place, in the main
-    thread: any other handler is somebody's decision.
+    Between events, or when pressed twice, Ctrl-C interrupts at once. This applies only in the main thread with Python's default SIGINT
+    handler; a custom handler is left in place.
     """
     pressed = False
 

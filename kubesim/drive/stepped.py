@@ -1,7 +1,7 @@
-"""The stepped driver: the kernel lives in somebody else's event loop, and its time stands until somebody moves it.
+"""The stepped driver: runs a kernel on the caller's asyncio event loop, with the clock paused until ``advance`` is called.
 
-What is due now runs as soon as it can; nothing later does before ``advance``. So a back-off of an hour costs no time, and a test decides
-what has happened when it looks.
+Events that are due now run as soon as possible, and later ones only in ``advance``. An hour's back-off thus takes no real time, and a test
+controls exactly how far the simulation has run.
 """
 
 import asyncio
@@ -10,14 +10,14 @@ from collections.abc import Callable
 
 from kubesim.kernel.loop import Kernel
 
-SLICE_EVENTS = 2_000  # between two turns of the loop
+SLICE_EVENTS = 2_000  # kernel events per event loop iteration
 
 
 async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | None, is_watched: Callable[[], bool]) -> bool:
-    """Run a kernel to ``end_ns`` without waiting, or until ``until`` holds, which is asked after each instant; whether it did.
+    """Run a kernel to ``end_ns`` at full speed, or until ``until()`` is true after an instant. Return whether it became true.
 
-    The loop turns again and again meanwhile; while somebody watches, after each instant, so that what happened is told in the order
-    of time. Somebody else may run the kernel in these turns, even beyond the end.
+    Yields to the event loop regularly, and after each instant while ``is_watched()``, so that clients see changes in time order. Other
+    tasks may advance the kernel meanwhile, even past ``end_ns``.
     """
     kernel.run_due(kernel.now_ns)
     while until is None or not until():
@@ -34,7 +34,7 @@ async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | Non
 
 
 class Stepped:
-    """Runs a kernel on an event loop. ``is_watched`` says whether somebody is to be told of each instant before the next one begins."""
+    """Runs a kernel on an event loop. While ``is_watched()`` is true, the loop runs after each instant so that clients see it."""
 
     def __init__(self, kernel: Kernel, loop: AbstractEventLoop, is_watched: Callable[[], bool] = bool) -> None:
         self.kernel = kernel
@@ -44,11 +44,11 @@ class Stepped:
         self._is_stopped = False
 
     def now_ns(self) -> int:
-        """The time that the kernel should have: the one that it has."""
+        """Return the kernel's time, which only ``advance`` moves."""
         return self.kernel.now_ns
 
     def wake(self) -> None:
-        """See to it that what comes of this call at the present instant runs before the loop waits again."""
+        """Schedule the events of the current instant to run before the loop next waits."""
         if not self._is_pumping:
             self._is_pumping = True
             self._loop.call_soon(self._pump)
@@ -60,9 +60,9 @@ class Stepped:
             self.wake()
 
     async def advance(self, duration_ns: int, until: Callable[[], bool] | None = None) -> bool:
-        """Let time pass, at once; whether ``until`` held, which is asked after each instant and ends it earlier."""
+        """Advance virtual time by a duration, or until ``until()`` is true after an instant. Return whether it became true."""
         return await run_ahead(self.kernel, self.kernel.now_ns + duration_ns, until, self.is_watched)
 
     def stop(self) -> None:
-        """Run nothing any more."""
+        """Stop running the kernel."""
         self._is_stopped = True

@@ -1,4 +1,4 @@
-"""The virtual driver: jump to the next deadline, at once, until there is a reason to stop. As fast as the machine can."""
+"""The virtual-time driver: jumps from each event to the next as fast as possible, until a stop condition holds."""
 
 from collections.abc import Callable
 
@@ -20,14 +20,16 @@ def run(
     *,
     until_quiet: bool = False,
 ) -> str:
-    """Run until nothing is left, ``until_ns`` (a time), or ``predicate()`` holds; return QUIET, DEADLINE, PREDICATE or STOPPED.
+    """Run until no events remain, the time ``until_ns`` is reached, or ``predicate()`` is true.
 
-    ``until_quiet`` also stops (QUIET) at the end of an instant that leaves only standing events: the cheap way to converge.
+    Returns QUIET, DEADLINE, PREDICATE or STOPPED. With ``until_quiet`` it also returns QUIET once only background timers remain, which is
+    the cheapest way to wait for an idle cluster.
 
-    ``predicate`` is asked at the start and after each instant in which something happened, never in the middle of one; asked that
-    often, it must be cheap. ``kernel.stop()`` inside an event is the way without a predicate. ``progress()`` is called about every
-    BATCH_EVENTS events. With ``until_ns`` the clock ends there, also when the agenda was empty before. Raises ValueError if
-    ``until_ns`` is past, and KeyboardInterrupt between two events on Ctrl-C; the kernel can be run on then.
+    ``predicate`` is called at the start and after each instant that had events, never within one, so it must be cheap. Calling
+    ``kernel.stop()`` from an event avoids that cost. ``progress()`` is called about every BATCH_EVENTS events. The clock advances to
+    ``until_ns`` even if the event queue empties earlier.
+
+    Raises ValueError if ``until_ns`` is in the past. Ctrl-C raises KeyboardInterrupt between two events, and the run can be resumed.
     """
     if until_ns is not None and until_ns < kernel.now_ns:
         raise ValueError(f"until_ns is {until_ns}; expected at least the present time, {kernel.now_ns}")
@@ -42,7 +44,7 @@ def _run(
     progress: Callable[[], object] | None,
     until_quiet: bool,
 ) -> str:
-    # Without a predicate nobody looks between two instants, so the agenda runs through them without coming back here.
+    # Without a predicate there is nothing to check between instants, so the kernel drains many of them in one call.
     limit_ns = TIME_NS_MAX if until_ns is None else until_ns
     next_progress = kernel.dispatched_count + BATCH_EVENTS
     while True:

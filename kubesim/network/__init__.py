@@ -1,5 +1,5 @@
-"""The Pod network: what a CNI plugin and the cluster's DNS decide. Pure functions of objects, and the state of the links between nodes.
+"""The Pod network: NetworkPolicy enforcement, cluster DNS, and the links between nodes.
 
-``policy`` says whether NetworkPolicies let one Pod speak to another, ``dns`` resolves names as CoreDNS does, ``links`` holds which nodes
-cannot reach each other and how long the way is. Addresses are given out on the node (``kubelet/interfaces/cni.py``).
+``policy`` decides whether a connection is allowed, ``dns`` resolves names as CoreDNS does, and ``links`` holds partitions and latencies.
+Pod IPs are allocated by the kubelet's CNI model (``kubelet/interfaces/cni.py``).
 """

@@ -27,7 +27,7 @@ class Answer:
 
 
 class NameNotFound(Error, LookupError):
-    """NXDOMAIN: no such name, whichever suffix of the search list is put behind it."""
+    """NXDOMAIN: the name does not exist with any suffix of the search list."""
 
 
 class Zone:

@@ -17,11 +17,11 @@ class NodeLinks:
         self._slow: dict[tuple[str, str], int] = {}
 
     def cut(self, source: str, destination: str) -> None:
-        """Let nothing through from one node to another. O(1)."""
+        """Drop all traffic from one node to another, in that direction only. O(1)."""
         self._cut[source, destination] = None
 
     def mend(self, source: str, destination: str) -> None:
-        """Undo ``cut``; nothing to do for a link that is whole."""
+        """Undo ``cut``. Does nothing if the link is not cut."""
         self._cut.pop((source, destination), None)
 
     def partition(self, *groups: Iterable[str]) -> None:
@@ -42,7 +42,7 @@ class NodeLinks:
         return undo
 
     def heal(self) -> None:
-        """Mend every link; latencies stay."""
+        """Remove all cuts and partitions. Latencies are unchanged."""
         self._cut.clear()
         self._islands.clear()
 

@@ -1,8 +1,8 @@
-"""NetworkPolicies: may this peer speak to that one on this port?
+"""Evaluates NetworkPolicies for one connection.
 
-A Pod that no policy selects for a direction is open in it; one that is selected is open only to what some policy lists. Both ends have to
-agree. A Pod always reaches itself, and its own node always reaches it (or no kubelet could probe). Pods on the host's network are no
-Pods to a policy: they count as the addresses of their nodes.
+A Pod that no policy selects for a direction allows all traffic in it; a selected Pod allows only what some policy lists. Both the source's
+egress and the destination's ingress must allow the connection. A Pod can always reach itself, and its node can always reach it, which
+kubelet probes need. Host-network Pods are treated as their node's address.
 
 Upstream: networking/v1 NetworkPolicy as its API documentation defines it; there is no reference implementation in Kubernetes itself.
 """
@@ -19,7 +19,7 @@ INGRESS, EGRESS = "Ingress", "Egress"
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """One end of a connection: an address, and the Pod that has it (None: something outside, or on a node's own network)."""
+    """One end of a connection: an IP and its Pod. ``pod`` is None for an external or host-network address."""
 
     ip: str
     pod: ReadOnlyObject | None = None
@@ -27,13 +27,13 @@ class Peer:
 
     @property
     def namespace(self) -> str:
-        """The Pod's namespace; empty for what is no Pod."""
+        """The Pod's namespace, or "" without a Pod."""
         return self.pod["metadata"]["namespace"] if self.pod is not None else ""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Whether a connection is let through, and if not, by which direction and policies it is not."""
+    """Whether a connection is allowed and, if not, which direction and policies deny it."""
 
     allowed: bool
     why: str = ""
@@ -50,7 +50,7 @@ def check(
     port: int,
     protocol: str = "TCP",
 ) -> Verdict:
-    """Ask all policies about a connection. ``namespaces`` by name, for their labels. O(policies · rules).
+    """Evaluate all policies for a connection. ``namespaces`` maps names to Namespaces, for their labels. O(policies · rules).
 
     >>> deny = {"metadata": {"name": "deny", "namespace": "a"}, "spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}
     >>> pod = {"metadata": {"name": "web", "namespace": "a"}, "spec": {"containers": []}}
@@ -107,7 +107,7 @@ def _selects(policy: ReadOnlyObject, direction: str, subject: Peer) -> bool:
 
 
 def _port_matches(ports: Sequence[ReadOnlyObject] | None, listener: Peer, port: int, protocol: str) -> bool:
-    """No list of ports is every port; a named port is looked up in the Pod that listens."""
+    """Whether a rule's ports match. An empty list matches all; a named port is resolved in the destination Pod."""
     if not ports:
         return True
     for each in ports:
@@ -136,7 +136,7 @@ def _named_ports(pod: ReadOnlyObject | None, name: str, protocol: str) -> list[i
 
 
 def _peer_matches(peers: Sequence[ReadOnlyObject] | None, namespace: str, namespaces: Mapping[str, ReadOnlyObject], other: Peer) -> bool:
-    """No list of peers is everybody."""
+    """Whether a rule's peers match. An empty list matches all."""
     if not peers:
         return True
     for each in peers:

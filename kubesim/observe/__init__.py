@@ -1,1 +1,1 @@
-"""What can be seen of a run: metrics, a timeline, the path of one Deployment, a summary, a report. Nothing here changes anything."""
+"""Read-only observation of a run: metrics, a timeline, the trace of one Deployment, a summary and a report."""

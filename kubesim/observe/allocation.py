@@ -1,7 +1,7 @@
-"""Allocation over time: how much of each resource the bound Pods hold, a row per change; as CSV and as a picture (SVG).
+"""Resources allocated to bound Pods over time, with one row per change, as CSV or SVG.
 
-An audit function, like the metrics: a Pod holds what it requests from its bind until it is gone. O(1) per write.
-Kept for programs written against 0.1.0; new ones use ``Cluster.results()``.
+It is fed by the apiserver's audit hook, in O(1) per write. A Pod's requests count from its binding until its removal. Kept for programs
+written against 0.1.0; new ones use ``Cluster.results()``.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -16,7 +16,7 @@ Amounts = Mapping[str, int]
 
 
 class Allocation:
-    """The sums of what bound Pods hold. ``amounts_of(pod)`` says what one does: by default its requests, cpu in millicores."""
+    """Sums the resources of bound Pods. ``amounts_of(pod)`` gives a Pod's amounts: by default its requests, with CPU in millicores."""
 
     def __init__(self, columns: Sequence[str], amounts_of: Callable[[Object], Amounts] | None = None) -> None:
         self.columns = ("pending", "bound", *columns)
@@ -29,7 +29,7 @@ class Allocation:
         self.rows: list[tuple[int, ...]] = []
 
     def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        """Take one write of the apiserver."""
+        """Record one audited write."""
         if request.resource != "pods" or request.subresource == "status":
             return
         metadata = obj["metadata"]
@@ -69,9 +69,9 @@ class Allocation:
         return "\n".join(lines) + "\n"
 
     def svg(self, totals: Mapping[str, int], title: str, start_ns: int = 0) -> str:
-        """The share of ``totals`` (column -> all there is) that is held, and the Pods that hold it, over time; an SVG document.
+        """Return an SVG chart of the allocated percentage of ``totals`` (column -> capacity) and of the Pod counts over time.
 
-        A column's unit, what follows its underscore, is not shown.
+        A column's unit suffix, after the underscore, is left out of its label.
         """
         shares = {
             name.partition("_")[0]: [100 * value / total if total else 0.0 for value in self._column(name)]
@@ -87,7 +87,7 @@ class Allocation:
 
 
 def totals_of(nodes: Iterable[Object], columns: Iterable[str], amounts_of: Callable[[Object], Amounts]) -> dict[str, Any]:
-    """What all nodes have, by column."""
+    """Return the total capacity of the nodes, by column."""
     totals = dict.fromkeys(columns, 0)
     for node in nodes:
         for name, amount in amounts_of(node).items():

@@ -1,8 +1,7 @@
-"""Follow one Deployment through the cluster: every write to it and to what it owns, from the apiserver's audit hook.
+"""Traces one Deployment: every write to it and to the objects it owns, from the apiserver's audit hook.
 
-Nothing is scripted: a step is a write that happened, with the component that sent it, what it changed and the revision that etcd gave it;
-or a reconcile that led to a write, with the revision of the object that the controller had seen. The Events that components record about
-the objects followed tell what happened outside the API (the scheduler's choice, the container runtime).
+A step is either a write, with its component, changes and etcd revision, or a reconcile that led to a write, with the revision that it saw.
+Events about the traced objects add what happened outside the API, such as the scheduler's choice and container starts.
 """
 
 from collections import Counter
@@ -16,7 +15,7 @@ from kubesim.observe.changes import changes, conditions_of
 from kubesim.report import Report, Section
 from kubesim.types import Object
 
-PODS_MAX = 2  # Pods followed; of the others only the number is told
+PODS_MAX = 2  # Pods traced; the others are only counted
 STEPS_MAX = 500
 VERBS = {"create": "create", "update": "update", "patch": "patch", "delete": "delete"}
 EVENT_RESOURCES = ("events", "events.events.k8s.io")
@@ -55,9 +54,9 @@ class Step(NamedTuple):
 
 
 class Flow:
-    """The steps of the first Deployment that is created after this was made. ``peek`` reads an object from the apiserver.
+    """The trace of the next Deployment to be created.
 
-    ``via`` tells which hops the request has come by that is being written now; None: there are none.
+    ``peek`` reads an object from the apiserver. ``via``, if given, returns the network hops of the request being written.
     """
 
     def __init__(self, peek: Peek, via: Callable[[], str] | None = None) -> None:
@@ -72,10 +71,10 @@ class Flow:
         self._followed: dict[str, Object] = {}  # uid -> last state
         self._omitted: set[str] = set()
         self._pods = 0
-        self._reconciles: dict[str, tuple[int, str, Object]] = {}  # controller -> what it looked at last, not told yet
+        self._reconciles: dict[str, tuple[int, str, Object]] = {}  # controller -> its last reconcile, not yet in ``steps``
 
     def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        """Tell a write, if it is about what is followed: an audit function."""
+        """Audit hook: add a step if the write concerns a traced object."""
         resource = request.resource
         if resource in FOLLOWED:
             self._object_written(time_ns, request, obj, revision)
@@ -85,7 +84,7 @@ class Flow:
             self._tell(time_ns, request.user, f"{VERBS.get(request.verb, request.verb)}: {_endpoints(obj)}", obj, revision)
 
     def on_reconcile(self, time_ns: int, controller: str, resource: str, key: str) -> None:
-        """Remember that a controller looks at an object; told when a write follows from it."""
+        """Note a reconcile of a traced object. It becomes a step only if the controller then writes."""
         namespace, _, name = key.rpartition("/")
         obj = self._peek(resource, namespace, name)
         if obj is not None and obj["metadata"]["uid"] in self._followed:
@@ -126,7 +125,7 @@ class Flow:
         self._tell(time_ns, request.user, f"{text}: {detail}" if detail else text, obj, revision)
 
     def _adopt(self, request: Request, obj: Object) -> bool:
-        """Whether to follow this object from now on: its owner is followed, and it is not a Pod too many."""
+        """Whether to start tracing an object: its owner is traced and, for a Pod, PODS_MAX is not reached."""
         references = obj["metadata"].get("ownerReferences") or ()
         if not any(each["uid"] in self._followed for each in references):
             return False
@@ -206,7 +205,7 @@ def _main_steps(steps: Sequence[Step]) -> Iterator[Step]:
 
 
 def _born(obj: Object) -> str:
-    """What is worth telling of a new object."""
+    """Describe a new object: its replicas, images and owner."""
     spec = obj["spec"]
     owner = next((each for each in obj["metadata"].get("ownerReferences") or () if each.get("controller")), None)
     template: Any = (spec.get("template") or {}).get("spec") or spec

@@ -15,7 +15,7 @@ POD_RESOURCE = "pods"
 
 
 class Metrics(Tally):
-    """Counts and latencies of one run; it is an audit function itself."""
+    """An audit hook that collects a run's write counts and Pod latencies."""
 
     def __init__(self) -> None:
         super().__init__(POD_RESOURCE, {"binding": "", "status": "Running"})

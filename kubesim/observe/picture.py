@@ -1,6 +1,6 @@
-"""A picture (SVG) of numbers that stay until they change: panels of step lines over one axis of time.
+"""Draws time series as SVG step charts, in panels that share a time axis.
 
-Exact to the pixel: where many changes fall into one column of pixels the line shows the lowest and the highest of them, so no peak is lost.
+Where several changes fall into one pixel column, the line covers their minimum and maximum, so no peak is lost.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -66,7 +66,7 @@ def _panel(panel: Panel, y: int, times_ns: Sequence[int], span_ns: int, colours:
 
 
 def steps(places: Sequence[float], heights: Sequence[float]) -> str:
-    """A path that keeps each height until the next place; through what falls into one pixel it goes by the lowest and the highest.
+    """Return the SVG path of a step line. Values in the same pixel column are reduced to their minimum, maximum and last.
 
     >>> steps([0, 10, 10.2, 10.4, 20], [1, 5, 0, 2, 2])
     'M0,0H0V1.0H10V0.0V5.0V2.0H20V2.0'

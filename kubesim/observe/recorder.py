@@ -32,7 +32,7 @@ class PodRecord:
     ended_ns: int | None = None
     unbound_status: Object | None = None  # the last status without a node: it says why the Pod waited
     resizes: tuple[tuple[int, Object], ...] = ()  # (time, the Pod until then)
-    number: int = 0  # in order of creation
+    number: int = 0  # position in order of creation
 
     def outcome(self) -> PodOutcome:
         """Return what is known about the Pod now."""
@@ -90,7 +90,7 @@ class Recorder(WriteObserver):
             self._removed = dict.fromkeys(uids[ARCHIVED_TOGETHER:])
 
     def resync(self, now_ns: int) -> None:
-        """Catch up with the store: with objects older than the recorder, and writes whose apiserver crashed before auditing them."""
+        """Catch up with the store, for objects that predate the recorder and for writes whose apiserver crashed before auditing them."""
         for node in self._objects("nodes"):
             self._node_written(now_ns, node)
         stored = {pod["metadata"]["uid"]: pod for pod in self._objects("pods")}
@@ -148,6 +148,6 @@ class Recorder(WriteObserver):
 
 
 def traits(node: Object) -> tuple[Any, ...]:
-    """What results read of a node."""
+    """Return the node fields that results use: allocatable, labels and annotations."""
     metadata = node["metadata"]
     return (node.get("status") or {}).get("allocatable"), metadata.get("labels"), metadata.get("annotations")

@@ -56,7 +56,7 @@ class Group:
         self.key = key
         self.desired = self.replicas = self.ready = 0
         self.listeners: tuple[Callable[[Object, bool], object], ...] = ()
-        self._log = array("q")  # rows, one after the other
+        self._log = array("q")  # the rows, flattened
 
     def note(self, time_ns: int) -> None:
         """Log the present counts. Of several changes in one instant, the last stays."""

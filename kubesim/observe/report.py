@@ -10,7 +10,7 @@ from kubesim.report import Report, Section
 from kubesim.report.units import counted, duration
 from kubesim.types import Object
 
-LISTED_MAX = 10  # of a longer list, only what is wrong is shown
+LISTED_MAX = 10  # a longer list shows only its unhealthy entries
 RATE_PODS_MIN = 1000  # with fewer Pods, a rate would measure Python's start-up
 LATENCIES = {"create_to_scheduled": "bound to a node", "create_to_running": "Running"}
 

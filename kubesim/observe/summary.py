@@ -33,9 +33,9 @@ def condition_is_true(obj: Object, type_: str) -> bool:
 
 
 def _pods(pods: list[Object], node_count: int) -> Object:
-    """The number of Pods in each phase, in alphabetical order, and how they lie on the nodes: those used, the fewest, most and mean Pods.
+    """Return the Pod counts by phase, the number of nodes used, and the minimum, maximum and mean Pods per node.
 
-    A Pod that is being deleted counts as Terminating. One pass, for there may be very many.
+    A Pod with a deletion timestamp counts as Terminating. The Pods are scanned once, since there may be very many.
     """
     phases: Counter[str] = Counter()
     nodes: Counter[str] = Counter()

@@ -1,4 +1,4 @@
-"""Remember the last writes of a run: when, who, what, which revision. Objects are not kept, only their address."""
+"""A log of a run's most recent writes: time, component, operation, object name and revision. It keeps no objects."""
 
 from typing import NamedTuple
 
@@ -30,7 +30,7 @@ class Entry(NamedTuple):
 
 
 class Timeline(RecentWrites):
-    """The last ``entries_max`` writes; an audit function itself. Recording is O(1), selecting O(entries)."""
+    """An audit hook that keeps the last ``entries_max`` writes. Recording is O(1), and selecting O(entries)."""
 
     def __init__(self, entries_max: int = ENTRIES_MAX) -> None:
         super().__init__(entries_max)

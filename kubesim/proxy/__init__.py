@@ -1,6 +1,6 @@
-"""kube-proxy: Services and EndpointSlices become a table per node, and a flow picks a backend from it.
+"""kube-proxy: compiles Services and EndpointSlices into a rule table per node, and picks a backend for each connection.
 
-``service_port`` and ``endpoint`` are what it reads, ``topology`` which endpoints a node may use, ``table`` the compiled rules, ``route``
-the decision about one flow, ``modes/`` how each mode chooses and what its dump looks like, ``proxies`` the shell over the informers.
-Nothing here moves a byte: the table and the pick are what kube-proxy decides, and ``Cluster.connect`` asks them.
+``service_port`` and ``endpoint`` parse the inputs, ``topology`` selects the endpoints that a node may use, ``table`` compiles the rules,
+and ``route`` applies them to a connection. ``modes/`` has each proxy mode's load balancing and rule dump, and ``proxies`` connects all this
+to the informers. No traffic is carried: ``Cluster.connect`` only queries the routing decision.
 """

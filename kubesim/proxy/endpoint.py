@@ -1,6 +1,6 @@
 """The endpoints of Service ports, merged from EndpointSlices.
 
-Slices overlap while the controller moves endpoints between them: an address and port counts once. Sorted by text, as upstream sorts.
+An ``ip:port`` can be in two slices while the controller moves it, and is counted once. Endpoints sort as strings, as upstream.
 
 Upstream: pkg/proxy/endpoint.go, pkg/proxy/endpointslicecache.go.
 """

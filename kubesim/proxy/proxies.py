@@ -1,9 +1,9 @@
-"""The kube-proxies of all nodes: one set of informers; a node's table is compiled when somebody asks and kept until something changed.
+"""Simulates kube-proxy on all nodes with one set of informers.
 
-A table that nobody looks at costs nothing, however many Services change: what a real kube-proxy would have written by now is what is
-compiled from the caches now. ``stop`` stops a node's proxy: it keeps the table it had, as rules stay in a kernel.
+A node's table is compiled on demand and cached until an informer event, so Service changes cost nothing while no table is read. After
+``stop``, a node keeps its last table, as rules remain in the Linux kernel when kube-proxy exits.
 
-Upstream: cmd/kube-proxy, pkg/proxy/config (handlers), one process per node there.
+Upstream: cmd/kube-proxy, pkg/proxy/config (handlers), which run as one process per node.
 """
 
 from typing import Any
@@ -23,7 +23,7 @@ NO_TABLE: tuple[int, Table | None] = (-1, None)
 
 
 class Proxies:
-    """kube-proxy on every node, in one mode. ``start()`` begins to watch; ``route`` and ``table`` answer for a node.
+    """kube-proxy on every node, in one mode. Call ``start()``, then query a node with ``route`` or ``table``.
 
     Raises ValueError for a mode that does not exist.
     """
@@ -49,7 +49,7 @@ class Proxies:
         return informer
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Start the informers."""
         self.factory.start()
 
     def _on_change(self, old: Any, new: Any) -> None:
@@ -91,10 +91,10 @@ class Proxies:
         return self.mode.dump(self.table(node))
 
     def stop(self, node: str) -> None:
-        """kube-proxy of a node stops: its rules stay as they are. Raises ValueError for an unknown node."""
+        """Stop a node's kube-proxy, which freezes its rules. Raises ValueError for an unknown node."""
         self._stopped[node] = self.table(node)
 
     def restart(self, node: str) -> None:
-        """Undo ``stop``; session affinities are lost, as with a flushed chain. Nothing to do for one that runs."""
+        """Restart a stopped kube-proxy, clearing its session affinities. Does nothing if it is running."""
         if self._stopped.pop(node, None) is not None:
             self._balancers.pop(node, None)

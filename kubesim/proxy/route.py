@@ -1,4 +1,4 @@
-"""What a node does with one flow: pass it on to a backend, refuse it, or drop it. Pure but for the state that a mode keeps.
+"""Routes one connection on a node: forward it to a backend, reject it or drop it. Only the balancer has state.
 
 Upstream: the chains of pkg/proxy/iptables/proxier.go: KUBE-SVC (cluster policy), KUBE-SVL (local policy), KUBE-EXT (external traffic with
 its short circuit for traffic from inside), KUBE-FW (source ranges).
@@ -28,7 +28,7 @@ class Flow(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """``verdict``: accept (with ``backend``), reject (the client is told), drop (it waits), pass (no Service; as addressed)."""
+    """A routing decision. ``verdict`` is accept (with ``backend``), reject (refused), drop (times out) or pass (not a Service address)."""
 
     verdict: str
     backend: Endpoint | None = None
@@ -37,7 +37,7 @@ class Route:
 
 
 def route(table: Table, flow: Flow, balancer: Balancer, now_ns: int, draw: Callable[[int], int]) -> Route:
-    """Decide about a flow; ``draw(n)`` is a random number below n. O(endpoints of the Service) at most."""
+    """Route a connection. ``draw(n)`` returns a random integer below n. O(endpoints of the Service) at most."""
     rule = table.find(flow.ip, flow.protocol, flow.port)
     if rule is None:
         return Route(PASS)

@@ -37,22 +37,22 @@ class ServicePort:
 
     @property
     def key(self) -> tuple[str, str, str]:
-        """What endpoints are filed under."""
+        """The key of this port's endpoints in the result of ``endpoints_of``."""
         return (f"{self.namespace}/{self.service}", self.port_name, self.protocol)
 
     @property
     def is_external(self) -> bool:
-        """Whether anything outside the cluster may come in here."""
+        """Whether the port has a node port, load balancer IP or external IP."""
         return bool(self.node_port or self.load_balancer_ips or self.external_ips)
 
     @property
     def uses_cluster_endpoints(self) -> bool:
-        """Also with an external policy Local: traffic from inside the cluster is short-circuited to all endpoints."""
+        """Whether any traffic uses cluster-wide endpoints. In-cluster traffic does even with ``externalTrafficPolicy: Local``."""
         return not self.internal_local or self.is_external
 
     @property
     def uses_local_endpoints(self) -> bool:
-        """Whether some traffic may only stay on the node."""
+        """Whether a Local traffic policy restricts any traffic to the node's own endpoints."""
         return self.internal_local or (self.external_local and self.is_external)
 
 

@@ -16,7 +16,7 @@ Place = tuple[str, str, int]  # address ("" for every address of the node), prot
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What happens to traffic for one place."""
+    """The rule for one destination: (address, protocol, port)."""
 
     port: ServicePort
     kind: str
@@ -38,7 +38,7 @@ class Table:
     rules: Mapping[Place, Rule] = field(default_factory=dict)
 
     def find(self, ip: str, protocol: str, port: int) -> Rule | None:
-        """The rule for a destination; None when it is no Service's. A node's own addresses are asked for node ports. O(1)."""
+        """Return the rule for a destination, or None if it is not a Service's. The node's own IPs match node ports. O(1)."""
         rule = self.rules.get((ip, protocol, port))
         if rule is None and ip in self.node_ips:
             rule = self.rules.get(("", protocol, port))
@@ -48,7 +48,7 @@ class Table:
 def compile_table(
     node: str, zone: str, node_ips: Iterable[str], ports: Iterable[ServicePort], endpoints: Mapping[Key, tuple[Endpoint, ...]]
 ) -> Table:
-    """Make the table of ``node``. Who comes first keeps a place that two Services claim. O(ports + endpoints)."""
+    """Compile a node's table. If two Services claim a destination, the first by namespace and name wins. O(ports + endpoints)."""
     rules: dict[Place, Rule] = {}
     for port in sorted(ports, key=lambda each: (each.namespace, each.service, each.port_name, each.protocol)):
         usable = categorize(endpoints.get(port.key, ()), port, node, zone)

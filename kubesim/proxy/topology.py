@@ -1,4 +1,4 @@
-"""Which endpoints of a Service port a node may use: readiness, topology hints, traffic policies, and the last resort of terminating ones.
+"""Selects the endpoints that a node may use by readiness, topology hints and traffic policy, falling back to terminating ones.
 
 Upstream: pkg/proxy/topology.go (CategorizeEndpoints, topologyModeFromHints).
 """
@@ -14,7 +14,7 @@ NONE, SAME_ZONE, SAME_NODE = "", "PreferSameZone", "PreferSameNode"
 
 
 class Usable(NamedTuple):
-    """``cluster`` for traffic that may leave the node, ``local`` for traffic that may not; ``has_any``: somewhere there is one."""
+    """A node's endpoints under the Cluster and Local traffic policies. ``has_any`` is whether any node has a usable one."""
 
     cluster: tuple[Endpoint, ...]
     local: tuple[Endpoint, ...]
@@ -22,7 +22,7 @@ class Usable(NamedTuple):
 
 
 def categorize(endpoints: Sequence[Endpoint], port: ServicePort, node: str, zone: str) -> Usable:
-    """Sort the endpoints of ``port`` as seen from ``node`` in ``zone``. O(endpoints)."""
+    """Return the endpoints of ``port`` that ``node`` in ``zone`` may use. O(endpoints)."""
     cluster: tuple[Endpoint, ...] = ()
     local: tuple[Endpoint, ...] = ()
     has_any = False

@@ -12,7 +12,7 @@ from kubesim.types import Object
 
 __all__ = ["LOCAL_VOLUMES", "Lister", "Wait", "endpoint_counts", "name_of", "pod_reason", "waits"]
 
-# Kinds that do nothing by themselves: upstream's controller that brings them to life.
+# The controller that each workload resource needs, by upstream's name.
 CONTROLLERS = {
     "cronjobs.batch": "cronjob-controller",
     "daemonsets.apps": "daemonset-controller",

@@ -23,7 +23,7 @@ from kubesim.types import Object
 
 NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."
 NOT_TOGETHER = "Each request has enough free devices, but no node that suits the Pod meets all requests, constraints and counters."
-Objection = Callable[[Device], str]  # why a device will not do, or ""
+Objection = Callable[[Device], str]  # why a device is unsuitable, or ""
 
 
 class DeviceCauses:
@@ -32,7 +32,7 @@ class DeviceCauses:
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
         self._causes: dict[str, str] = {}
-        self._unusable: dict[str, str] = {}  # why, by pool
+        self._unusable: dict[str, str] = {}  # pool -> why it is unusable, or ""
 
     def of(self, pod: Object) -> str:
         """Return the cause, in sentences that are equal for the Pods of one template."""
@@ -127,7 +127,7 @@ def _matching(devices: list[Device], body: Object) -> list[Device]:
     def matches(device: Device) -> bool:
         try:
             return selected(device, None, body.get("selectors") or (), "")
-        except DeviceError:  # on a device that the scheduler did not get to
+        except DeviceError:  # a selector may fail on a device that the scheduler never evaluated
             return False
 
     return list(filter(matches, devices))

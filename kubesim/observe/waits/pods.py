@@ -13,7 +13,7 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.observe.waits.devices import DeviceCauses
 
-# Volumes that the kubelet makes from what it has: everything else needs a driver on the node.
+# Volume types that the kubelet mounts by itself. All others need a driver on the node.
 LOCAL_VOLUMES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "image", "projected", "secret"))
 NEEDS_CLAIMS = "the scheduler, which needs"
 _CLAIM_NAME = re.compile(r'^.*?"[^"]*"(?: is forbidden| is invalid)?: ')
@@ -72,14 +72,14 @@ class _Claims:
 
     @cached_property
     def _refusals(self) -> dict[str, str]:
-        """By the uid of a Pod, without the names of its claims. O(Events)."""
+        """The latest claim creation error by Pod uid, with the claim's name stripped. O(Events)."""
         events = [event for event in self._objects("events") if event.get("reason") == "FailedResourceClaimCreation"]
         events.sort(key=lambda event: event.get("lastTimestamp") or "")
         return {event["involvedObject"].get("uid", ""): _CLAIM_NAME.sub("", event.get("message", "")) for event in events}
 
 
 class _Owners:
-    """Whose Pod it is: its Deployment, else its controller, else itself."""
+    """Finds the workload of a Pod: its Deployment, else its controller, else the Pod itself."""
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
@@ -122,7 +122,7 @@ def pod_reason(pod: Object, drivers: Collection[str] = ()) -> str:
                 return f'its volume "{volume["name"]}": no node has a driver for {source}{claim}'
     ready = _ready(status)
     if phase == "Running" and ready is not None and ready["status"] == "True":
-        return ""  # by far the most
+        return ""  # the common case
     return _containers(status, phase, ready)
 
 

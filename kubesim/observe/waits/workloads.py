@@ -76,7 +76,7 @@ class Workloads:
         return f"{wanted - available} more of its {wanted} Pods to be available{self._cause(obj, created < wanted)}"
 
     def _cause(self, obj: Object, lacks_pods: bool) -> str:
-        """What the apiserver or a kubelet has against a workload's Pods, as the end of a sentence; empty if nothing."""
+        """Return a clause with the apiserver's or a kubelet's error for the workload's Pods, or ""."""
         refusal = _message(obj, "ReplicaFailure")
         if lacks_pods and obj["kind"] in ("StatefulSet", "DaemonSet", "Job"):  # these have no such condition
             refusal = self._failed_creates.get(obj["metadata"].get("uid"), "")

@@ -1,4 +1,4 @@
-"""The modes of kube-proxy: how each chooses an endpoint, and what its dump of rules looks like. One file a mode, found by its ``MODE``."""
+"""The kube-proxy modes. Each module exports a ``MODE`` that defines how it picks an endpoint and dumps its rules."""
 
 from functools import cache
 from importlib import import_module
@@ -22,7 +22,7 @@ def all_modes() -> dict[str, Mode]:
 
 
 def mode_named(name: str) -> Mode:
-    """The mode of this name. Raises ValueError that lists what there is."""
+    """Return the named mode. Raises ValueError, listing the valid names."""
     modes = all_modes()
     if name not in modes:
         raise ValueError(f"proxy mode: {name!r}: expected one of {', '.join(modes)}")

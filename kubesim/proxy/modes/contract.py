@@ -1,4 +1,4 @@
-"""What a mode of kube-proxy is: a balancer per node, and a dump of a table. Session affinity is the same in all of them."""
+"""The interface of a kube-proxy mode: an endpoint chooser and a rule dump. Session affinity is shared by all modes."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ AFFINITIES_MAX = 65536
 
 
 class Chooser(Protocol):
-    """How a mode picks among equals."""
+    """A mode's load balancing algorithm."""
 
     def __call__(self, port: ServicePort, endpoints: Sequence[Endpoint], draw: Draw) -> Endpoint:
         """One of ``endpoints``, which is not empty."""
@@ -24,13 +24,13 @@ class Chooser(Protocol):
 
 @dataclass(slots=True)
 class Balancer:
-    """What one node remembers: who was sent where, for Services with session affinity. Every use renews it, as ``-m recent`` does."""
+    """One node's endpoint chooser and ClientIP session affinity table. Each use renews an entry, like iptables' ``-m recent``."""
 
     chooser: Chooser
     _sent: dict[tuple[str, str, str], tuple[str, int]] = field(default_factory=dict)
 
     def choose(self, port: ServicePort, endpoints: Sequence[Endpoint], source_ip: str, now_ns: int, draw: Draw) -> Endpoint:
-        """An endpoint for a flow: the remembered one while it is usable and its time has not run out, else the mode's choice."""
+        """Return the client's sticky endpoint if it is still usable and has not timed out, else the mode's choice."""
         if not port.affinity_seconds:
             return self.chooser(port, endpoints, draw)
         key = (port.name, port.protocol, source_ip)
@@ -48,7 +48,7 @@ class Balancer:
 
 @dataclass(frozen=True, slots=True)
 class Mode:
-    """A mode: its name, a new chooser for a node, and the text of a table's rules."""
+    """A proxy mode: its name, a factory of per-node choosers, and a function that renders a table's rules."""
 
     name: str
     chooser: Callable[[], Chooser]
@@ -56,5 +56,5 @@ class Mode:
 
 
 def at_random(port: ServicePort, endpoints: Sequence[Endpoint], draw: Draw) -> Endpoint:
-    """Every endpoint with the same probability."""
+    """Pick an endpoint uniformly at random."""
     return endpoints[draw(len(endpoints))] if len(endpoints) > 1 else endpoints[0]

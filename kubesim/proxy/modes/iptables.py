@@ -62,7 +62,7 @@ def _match(port: ServicePort) -> str:
 
 
 def _entry(rule: Rule, ip: str, number: int, filters: list[str], nat: list[str]) -> None:
-    """The rule that leads from a place into a Service port's chains, or refuses it when there is nobody behind."""
+    """Add the rule that jumps from a destination to its Service port's chain, or rejects or drops it if there are no endpoints."""
     port = rule.port
     what = f"{port.name} {rule.kind}" if rule.kind != NODE_PORT else port.name
     where = f"-d {ip} --dport {number}" if ip else f"--dport {number}"
@@ -118,7 +118,7 @@ def _port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[str])
 
 
 def _balance(name: str, port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterator[str]:
-    """The n-th of m endpoints takes 1/(m-n) of what is left, so that each gets the same share."""
+    """Yield the load balancing rules. Rule i of n matches with probability 1/(n-i), so all endpoints get an equal share."""
     if port.affinity_seconds:
         for endpoint in endpoints:
             sep = chain("KUBE-SEP", port, endpoint.address)

@@ -1,4 +1,4 @@
-"""Mode ipvs: endpoints in turn (the scheduler rr); the dump is what ``ipvsadm -Ln`` shows.
+"""The ipvs mode: picks endpoints round-robin (scheduler ``rr``), and dumps its rules like ``ipvsadm -Ln``.
 
 Upstream: pkg/proxy/ipvs/proxier.go; the kernel's round robin moves on with every connection of a virtual server.
 """

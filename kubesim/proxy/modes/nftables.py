@@ -21,7 +21,7 @@ def chain(prefix: str, port: ServicePort, endpoint: str = "") -> str:
 
 
 def dump(table: Table) -> str:
-    """The rules of a node: verdict maps from a place to a chain, and the chains."""
+    """Render a node's rules: verdict maps from destination to chain, and the chains."""
     services: list[str] = []
     node_ports: list[str] = []
     missing: list[str] = []
