@@ -2,8 +2,7 @@
 
 Simulated kubelets register with their own CIDR, so this serves the nodes that clients create.
 
-Upstream: pkg/controller/nodeipam/ipam/range_allocator.go. Kubelets of this project bring their range along; nodes that a client creates do
-not.
+Upstream: pkg/controller/nodeipam/ipam/range_allocator.go.
 """
 
 from collections.abc import Iterable, Mapping

@@ -5,7 +5,7 @@ deadline, aligned to the same 5 s ticks; a lazily renewed Lease (ARCHITECTURE.md
 rate-limited per zone: one node per 10 s, fewer when most of the zone is not ready, and none when every zone is down. The controller also
 syncs the beta OS and architecture labels.
 
-Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go. Left out: taking NoExecute taints back in a total outage.
+Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go. Not modelled: removing NoExecute taints in a total outage.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

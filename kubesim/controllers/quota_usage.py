@@ -3,7 +3,7 @@
 The first query of a quota scans its namespace. Later ones examine only the objects changed since, and terminating Pods whose grace period
 has expired.
 
-Upstream: apiserver/pkg/quota/v1/generic (CalculateUsageStats), which sums up all of them each time.
+Upstream: apiserver/pkg/quota/v1/generic (CalculateUsageStats), which rescans all objects each time.
 """
 
 from collections import Counter

@@ -2,8 +2,7 @@
 
 In process, tokens are never verified, so the signature is a placeholder. A served cluster signs them with its key.
 
-Upstream: pkg/controller/serviceaccount/tokens_controller.go. In process nobody authenticates with a token, so its signature is a
-placeholder; a served cluster signs it with its key.
+Upstream: pkg/controller/serviceaccount/tokens_controller.go.
 """
 
 from base64 import b64encode, urlsafe_b64encode

@@ -2,8 +2,7 @@
 
 A live GET confirms the expiry first. The wait is a background timer, so it does not keep the cluster from being idle.
 
-Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go. The Job is looked at once more, live, before it is deleted.
-The wait is a background timer: a cluster converges without it.
+Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
