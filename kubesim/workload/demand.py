@@ -3,23 +3,23 @@
 In a series, a value holds from its time until the next one.
 """
 
-import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import UTC, datetime
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 from kubesim.api import quantity
 from kubesim.callables import check_plain
-from kubesim.kernel.time import SECOND, read_duration
 from kubesim.workload.amounts import Function, Steps, read_amount
+from kubesim.workload.demand_exports import columns_of
+from kubesim.workload.demand_times import CELL, cell_rows, is_time_of_day, read_times_ns
+from kubesim.workload.traces.csv_rows import EMPTY, Row
 from kubesim.workload.traces.tables.content import Content, key
-from kubesim.workload.traces.tables.grid import Grid
+from kubesim.workload.traces.tables.grid import Grid, from_memory
 
 TIME_COLUMNS = ("time", "timestamp", "seconds", "date", "datetime", "t")
 WORKLOAD = "workload"
-EPOCH_SECONDS_MIN = 10**9  # a larger number is a Unix time
-EPOCH_MILLISECONDS_MIN = 10**12
+LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")  # of exports; skipped if all rows have the same
 
 
 def read_demand(metric: str, source: Any) -> Steps | Function:
@@ -41,11 +41,9 @@ def read_demand(metric: str, source: Any) -> Steps | Function:
 def read_demands(source: Any) -> dict[str, dict[str, Steps]]:
     """Read a table with a time column and a column for each metric, by its optional column ``workload``. Raises ValueError."""
     grid = _grid(source)
-    time, workload, metrics = _roles(grid)
-    times_ns = _times_ns(grid, time)
-    rows: dict[str, list[int]] = {}
-    for row, name in enumerate([""] * len(times_ns) if workload is None else grid.columns[workload].texts()):
-        rows.setdefault(name, []).append(row)
+    times, workload, metrics = _roles(grid)
+    rows = _rows_by_workload(grid, times, workload)
+    times_ns = read_times_ns(grid, times)
     amounts = {metric: _amounts(grid, column) for metric, column in metrics.items()}
     found = {name: {metric: _steps(grid, times_ns, amounts[metric], own) for metric in metrics} for name, own in rows.items()}
     if not any(steps.values for series in found.values() for steps in series.values()):
@@ -66,7 +64,7 @@ def _as_table(source: Any) -> Any:
         raise ValueError("expected a table with a time column, or pairs of a time and a value")
     if any(isinstance(value, Iterable) and not isinstance(value, str) for _, value in items):
         return dict(items)
-    return {"time": [_time_cell(time) for time, _ in items], "value": [value for _, value in items]}
+    return {"seconds": [_time_cell(time) for time, _ in items], "value": [value for _, value in items]}
 
 
 def _time_cell(time: Any) -> Any:
@@ -74,29 +72,38 @@ def _time_cell(time: Any) -> Any:
 
 
 def _grid(source: Any) -> Grid:
-    grid = Content(source).grid((*TIME_COLUMNS, WORKLOAD, "cpu", "memory", "value"))
+    content = Content(source)
+    if isinstance(content.json, dict):
+        grid = from_memory(columns_of(content.json, content.name), content.name)
+    else:
+        grid = content.grid((*TIME_COLUMNS, WORKLOAD, "cpu", "memory", "value"))
     if all(map(quantity.is_quantity, grid.header[1:])):
         raise ValueError(f"{grid.source}:{grid.header_line}: expected a header with a time column and a metric, such as time,cpu")
     return grid
 
 
-def _roles(grid: Grid) -> tuple[int, int | None, dict[str, int]]:
-    """The indexes of the time column, the workload column and each metric. Without a known name, the first column has the times."""
+def _roles(grid: Grid) -> tuple[list[int], int | None, dict[str, int]]:
+    """The indexes of the time columns, the workload column and each metric. Without a known name, the first column has the times."""
     keys = [key(title) for title in grid.header]
     for title in grid.header:
         if title and grid.header.count(title) > 1:
             raise ValueError(f"{grid.source}:{grid.header_line}: the column {title!r} appears twice; expected different names")
-    time = next((keys.index(name) for name in TIME_COLUMNS if name in keys), 0)
+    times = [next((keys.index(name) for name in TIME_COLUMNS if name in keys), 0)]
+    if "date" in keys and keys[times[0]] != "date" and is_time_of_day(grid.columns[times[0]][0]):
+        times.insert(0, keys.index("date"))
     workload = keys.index(WORKLOAD) if WORKLOAD in keys else None
+    labels = [index for index, name in enumerate(keys) if name in LABEL_COLUMNS and len(set(grid.columns[index].texts())) == 1]
     names = [name if name in ("cpu", "memory") else title for name, title in zip(keys, grid.header)]
-    return time, workload, {name: index for index, name in enumerate(names) if name and index not in (time, workload)}
+    return times, workload, {name: index for index, name in enumerate(names) if name and index not in (*times, workload, *labels)}
 
 
 def _only_series(metric: str, grid: Grid) -> Steps:
-    time, _, metrics = _roles(grid)
+    times, workload, metrics = _roles(grid)
     if metric not in metrics and len(metrics) != 1:
         raise ValueError(f"{grid.source}: the columns are {', '.join(grid.header)}; expected one called {metric}, or only one of values")
-    times_ns = _times_ns(grid, time)
+    if len(groups := _rows_by_workload(grid, times, workload)) > 1:
+        raise ValueError(f"{grid.source}: there are rows for {len(groups)} workloads; expected those of one")
+    times_ns = read_times_ns(grid, times)
     amounts = _amounts(grid, metrics.get(metric, next(iter(metrics.values()))))
     steps = _steps(grid, times_ns, amounts, range(len(times_ns)))
     if not steps.values:
@@ -104,44 +111,38 @@ def _only_series(metric: str, grid: Grid) -> Steps:
     return steps
 
 
-def _cells(grid: Grid, column: int, read: Callable[[str], Any]) -> list[Any]:
-    found = []
-    has_decimal_commas = grid.separator != "," and any(cells.has(",") for cells in grid.columns)
-    for line, text in zip(grid.lines, grid.columns[column].texts()):
-        is_decimal_comma = has_decimal_commas and re.fullmatch(r"\d+,\d+", text)
-        try:
-            if has_decimal_commas and re.fullmatch(r"\d+\.\d{3}", text):
-                raise ValueError("beside decimal commas, the point may group thousands; expected a number without it")
-            found.append(read(text.replace(",", ".") if is_decimal_comma else text))
-        except ValueError as error:
-            raise ValueError(f"{grid.source}:{line}: {grid.header[column]} is {text!r:.60}; {error}") from None
-    return found
+def _rows_by_workload(grid: Grid, times: Sequence[int], workload: int | None) -> dict[str, list[int]]:
+    groups: dict[str, list[int]] = {}
+    for row, name in enumerate([""] * len(grid.lines) if workload is None else grid.columns[workload].texts()):
+        groups.setdefault(name, []).append(row)
+    if all(map(is_time_of_day, grid.columns[times[0]].texts())):
+        _refuse_midnight(grid, read_times_ns(grid, times), groups.values())
+    return groups
+
+
+def _refuse_midnight(grid: Grid, times_ns: Sequence[int], groups: Iterable[list[int]]) -> None:
+    """Sorting times of day that go back would move the hours after midnight to the start."""
+    for rows in groups:
+        for before, row in pairwise(rows):
+            if times_ns[row] < times_ns[before]:
+                expected = "ascending times; after midnight, write dates or hours such as 25:00"
+                raise ValueError(f"{grid.source}:{grid.lines[row]}: the time of day goes back; expected {expected}")
 
 
 def _amounts(grid: Grid, column: int) -> list[float | None]:
     """None for a gap, over which the value before it holds."""
-    return _cells(grid, column, lambda text: None if text.lower() in ("", "nan", "null") else read_amount(text))
+    return [_amount(row) for row in cell_rows(grid, grid.header[column], grid.columns[column].texts())]
 
 
-def _times_ns(grid: Grid, column: int) -> list[int]:
-    """Dates and Unix times count from the earliest of them."""
-    times_ns: list[int] = _cells(grid, column, _time_ns)
-    first_ns = min(times_ns) if min(times_ns) >= EPOCH_SECONDS_MIN * SECOND else 0
-    if max(times_ns) - first_ns >= EPOCH_SECONDS_MIN * SECOND:
-        raise ValueError(f"{grid.source}: the times span more than 30 years; expected either dates or times since the start")
-    return [time_ns - first_ns for time_ns in times_ns]
-
-
-def _time_ns(text: str) -> int:
+def _amount(row: Row) -> float | None:
+    text = row.cells[CELL]
+    if text.lower() in EMPTY:
+        return None
+    number = row.number(CELL)
     try:
-        if re.match(r"\d{4}-\d\d-\d\d", text):
-            moment = datetime.fromisoformat(text)
-            return round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000) * SECOND // 1000
-        if clock := re.fullmatch(r"(\d+):(\d\d)(?::(\d\d))?", text):
-            return read_duration(f"{clock[1]}h{clock[2]}m{clock[3] or 0}s")
-        return read_duration(f"{text}ms" if text.isdigit() and int(text) >= EPOCH_MILLISECONDS_MIN else text)
-    except ValueError:
-        raise ValueError('expected seconds, a duration such as "1h30m", a time of day, or a date such as 2026-01-01T08:00:00Z') from None
+        return read_amount(text if number is None else float(number))
+    except ValueError as error:
+        raise row.error(CELL, str(error).removeprefix("expected ")) from None
 
 
 def _steps(grid: Grid, times_ns: Sequence[int], amounts: Sequence[float | None], rows: Iterable[int]) -> Steps:

@@ -1,0 +1,34 @@
+"""Time series in the JSON of Prometheus and CloudWatch, as columns."""
+
+from typing import Any
+
+EXPECTED = "a list of rows, columns by name, or the answer of a Prometheus range query or of CloudWatch"
+
+
+def columns_of(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
+    """Return the columns of a JSON object by name. Raises ValueError."""
+    try:
+        return _columns(document, source)
+    except (KeyError, TypeError, IndexError):
+        raise ValueError(f"{source}: this JSON is no time series; expected {EXPECTED}") from None
+
+
+def _columns(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
+    if isinstance(document.get("data"), dict):  # Prometheus: /api/v1/query_range
+        samples = _only(document["data"]["result"], source)["values"]
+        return {"time": [sample[0] for sample in samples], "value": [sample[1] for sample in samples]}
+    if "MetricDataResults" in document:  # aws cloudwatch get-metric-data
+        series = _only(document["MetricDataResults"], source)
+        return {"time": list(series["Timestamps"]), "value": list(series["Values"])}
+    if "Datapoints" in document:  # aws cloudwatch get-metric-statistics
+        points = document["Datapoints"]
+        return {name: [point[name] for point in points] for name in points[0]}
+    if not all(isinstance(column, list) for column in document.values()):
+        raise TypeError
+    return document
+
+
+def _only(series: list[Any], source: str) -> Any:
+    if len(series) != 1:
+        raise ValueError(f"{source}: there are {len(series)} series; expected one, such as their sum")
+    return series[0]
