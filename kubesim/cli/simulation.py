@@ -60,7 +60,7 @@ class Simulation:
         diagnosis = self._advance(cluster)
         if self.faults is not None:
             cluster.warnings += cluster.faults.without_effect()
-        cluster.warnings += cluster._unread_metrics()
+        cluster.warnings += cluster._demand_warnings()
         if diagnosis:
             print_error(diagnosis)
         print_warnings(cluster.warnings[printed:])

@@ -552,7 +552,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         if self.recorder is None:
             raise RuntimeError("this cluster was created with record=False, so it has no results")
         faults, scaling = self.faults.log if "faults" in vars(self) else (), self.autoscaler.history if self.autoscaler else None
-        warnings = [*self.warnings, *(each for each in self._unread_metrics() if each not in self.warnings)]
+        warnings = [*self.warnings, *(each for each in self._demand_warnings() if each not in self.warnings)]
         results = tabulate(self.recorder, self.kernel.now_ns, faults, warnings, scaling=scaling)
         return with_services(results, self._replicas.groups.values(), self.parts.usage.demands.values(), self.start_ns, self.kernel.now_ns)
 

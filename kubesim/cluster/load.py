@@ -67,6 +67,8 @@ class Load:
         sources = {metric: source for metric, source in {"cpu": cpu, "memory": memory}.items() if source is not None} | dict(metrics or {})
         if not sources:
             raise ValueError("there is no demand; expected cpu, memory or metrics")
+        if not isinstance(capacity, Mapping | None):
+            raise ValueError(f"capacity is {capacity!r}; expected it by metric, such as { {next(iter(sources)): capacity} }")
         capacities = {}
         for metric, amount in (capacity or {}).items():
             if metric not in sources:
@@ -97,6 +99,21 @@ class Load:
         for metric, source in sources.items():
             self.parts.usage.demand(group, metric).set(source, self.start_ns, pods, container, capacities.get(metric))
         self.parts.usage.changed(None)
+
+    def _demand_warnings(self) -> list[Problem]:
+        return [*self._unread_metrics(), *self._failing_autoscalers()]
+
+    def _failing_autoscalers(self) -> list[Problem]:
+        """A warning for each HorizontalPodAutoscaler that cannot get the metrics of a workload with a demand."""
+        loaded = {key for key, _ in self.parts.usage.demands}
+        found = []
+        for autoscaler in self.parts.apiserver.peek_all(AUTOSCALERS) if loaded else ():
+            metadata, target = autoscaler["metadata"], autoscaler["spec"]["scaleTargetRef"]
+            if (metadata["namespace"], target["kind"], target["name"]) in loaded:
+                conditions = (autoscaler.get("status") or {}).get("conditions") or ()
+                messages = [each["message"] for each in conditions if each.get("reason", "").startswith("FailedGet")]
+                found += [Problem("demand", f"HorizontalPodAutoscaler {metadata['name']} cannot scale: {text}") for text in messages]
+        return found
 
     def _unread_metrics(self) -> list[Problem]:
         """A warning for each custom metric that has a demand and that no HorizontalPodAutoscaler names."""

@@ -85,6 +85,17 @@ def test_an_hpa_reads_custom_and_external_metrics(kind, source, expected):
     assert cluster.results().warnings == ["demand: no HorizontalPodAutoscaler reads the metric 'typo' of Deployment web"]
 
 
+def test_a_warning_names_an_hpa_that_cannot_get_its_metric():
+    cluster = shop()
+    metric = {"type": "Resource", "resource": {"name": "memory", "target": {"type": "Utilization", "averageUtilization": 50}}}
+    web = builders.deployment("web", 2)
+    web["spec"]["template"]["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "1"}}
+    cluster.apply(web, builders.autoscaler("web", 20, metrics=[metric]))
+    cluster.set_demand("Deployment", "web", memory="1Gi")
+    (warning,) = cluster.run_for("5m").results().warnings
+    assert warning.startswith("demand: HorizontalPodAutoscaler web cannot scale: ") and "missing request for memory" in warning
+
+
 def test_shares_add_to_a_behavior_stop_at_the_limit_and_leave_a_failed_node():
     cluster = with_metrics_server(shop(3, limits={"cpu": "1"}))
     cluster.apply(behavior(selector={"matchLabels": {"app": "web"}}, usageCpu="100m"))
@@ -172,10 +183,11 @@ def test_a_time_series_in_any_form(series, tmp_path):
         ({"cpu": "no.csv"}, "no.csv: cannot be read"),
         ({"cpu": [1, 2, 3]}, "pairs of a time and a value"),
         ({"cpu": [(0, 1), (0, 2)]}, "the same time"),
-        ({"cpu": [(0, "much")]}, "<rows>:1: value is 'much'"),
+        ({"cpu": [(0, "much")]}, "<rows>:1: value: 'much'"),
         ({"cpu": {"time": [0], "a": [1], "b": [2]}}, "expected one called cpu"),
         ({"cpu": lambda seconds: None}, "at .* s is None"),
         ({"cpu": 1, "capacity": {"gpu": 1}}, "has no demand here"),
+        ({"cpu": 1, "capacity": 3}, "such as {'cpu': 3}"),
         ({"cpu": 1, "container": "side"}, "container is 'side'"),
     ],
 )
@@ -185,8 +197,8 @@ def test_a_wrong_demand_is_refused(arguments, message):
 
 
 def test_a_point_that_may_group_thousands_is_refused(tmp_path):
-    (tmp_path / "load.csv").write_text("time;cpu\n0;1,5\n3.600;2\n")
-    with pytest.raises(ValueError, match=r"load\.csv:3: time is '3\.600'; beside decimal commas"):
+    (tmp_path / "load.csv").write_text("time;cpu\n0;1\n3.600;2\n")
+    with pytest.raises(ValueError, match=r"load\.csv:3: time: '3\.600'; expected an unambiguous number"):
         shop(0, nodes=0).set_demand("Deployment", "web", cpu=tmp_path / "load.csv")
 
 
