@@ -1,4 +1,4 @@
-"""An admission plugin that stands in for the webhooks and plugins of a dumped cluster, by what they did to its Pods."""
+"""An admission plugin that replaces the webhooks and plugins of a dumped cluster. It repeats the mutations seen in the dumped Pods."""
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ PARENTS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}
 
 def admission_profile(snapshot: Snapshot | None) -> Sequence[str | Plugin]:
     """The admission plugins of a cluster that starts from a snapshot, if any."""
-    if snapshot is None or snapshot.kinds is None:  # a saved cluster that no dump began
+    if snapshot is None or snapshot.kinds is None:  # a saved cluster that did not start from a dump
         return DEFAULT_PROFILE
     learned = LearnedAdmission(snapshot)
     optional = ["ExtendedResourceToleration"] if learned.tolerates_extended_resources() else []
@@ -28,7 +28,10 @@ def admission_profile(snapshot: Snapshot | None) -> Sequence[str | Plugin]:
 
 
 class LearnedAdmission:
-    """Gives a new Pod what the dumped Pods of its workload got, or else what those of all workloads in its namespace got."""
+    """Mutates a new Pod like the dumped Pods of its workload.
+
+    A Pod of a new workload gets the mutations that all workloads in its namespace have in common.
+    """
 
     def __init__(self, snapshot: Snapshot) -> None:
         self._owners = owners_of(snapshot)
@@ -52,7 +55,7 @@ class LearnedAdmission:
         return changes.applied(pod) if changes else pod
 
     def _by_name(self, pod: Object, namespace: str, policy: Policy) -> Owner | None:
-        """A later ReplicaSet of a Deployment, or Job of a CronJob, follows the dumped one."""
+        """Find the dumped workload by name, so that a new ReplicaSet or Job gets the mutations of its Deployment or CronJob."""
         reference = controller_of(pod) or {"kind": "", "name": ""}
         parent = policy.peek(PARENTS[reference["kind"]], namespace, reference["name"]) if reference["kind"] in PARENTS else None
         name = workload_name(parent) if parent else f"{reference['kind']}/{reference['name']}"
@@ -70,7 +73,7 @@ class LearnedAdmission:
         return Changes(NO_TEMPLATE, {"metadata": {}, "spec": spec}) if spec else None
 
     def tolerates_extended_resources(self) -> bool:
-        """Whether a Pod was given the toleration for a device that it requests."""
+        """Whether admission added a toleration for a resource that a Pod requests, as ExtendedResourceToleration does."""
         for owner in self._owners.values():
             spec, own = owner.newest["spec"], owner.object["spec"]["template"]["spec"].get("tolerations", ())
             if any(each.get("key") in pod_requests(spec) and each not in own for each in spec.get("tolerations", ())):
@@ -79,7 +82,7 @@ class LearnedAdmission:
 
 
 def _replaced_pod(owner: Owner, new: Object, policy: Policy) -> Object:
-    """The dumped Pod of the same name, or one whose labels now have too few Pods."""
+    """Return the dumped Pod that ``new`` replaces: by name in a StatefulSet, else one from a label group that now lacks Pods."""
     if owner.object["kind"] == "StatefulSet":
         return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), owner.by_labels[0][-1])
     if len(owner.by_labels) > 1 and controller_of(new) == controller_of(owner.newest):
@@ -90,7 +93,7 @@ def _replaced_pod(owner: Owner, new: Object, policy: Policy) -> Object:
 
 
 def _common_additions(changes: Sequence[Changes]) -> Object:
-    """The fields, containers, tolerations and selector terms that every template lacks and every Pod has, as the last Pod has them."""
+    """Return the fields, containers, tolerations and nodeSelector terms added to every Pod, with the last Pod's values."""
     added = [_additions(each) for each in changes]
     common = {key: value for key, value in added[-1].items() if all(key in other for other in added)}
     spec: Object = {}

@@ -16,7 +16,7 @@ from kubesim.snapshot.owners import POD_OWNERS, active, pods_by_owner
 from kubesim.snapshot.replacer import ASSIGNED, unmerged
 from kubesim.types import Object
 
-# What a Pod has from its own controller or from its binding.
+# Labels and annotations that a Pod's controller or its binding sets for that Pod alone.
 OWN_KEYS = frozenset((
     POD_LABEL, TEMPLATE_GENERATION_LABEL, "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index",
     "topology.kubernetes.io/zone", "topology.kubernetes.io/region", "batch.kubernetes.io/job-completion-index",
@@ -56,7 +56,7 @@ class Owner:
         self._changes: dict[tuple[str, str], Changes] = {}
 
     def _is_current(self, pod: Object) -> bool:
-        """Whether a Pod was made from the present template. Sets keep Pods of older ones."""
+        """Whether a Pod was created from the current template. StatefulSets and DaemonSets may have Pods of older revisions."""
         status, labels = self.object.get("status", {}), labels_of(pod)
         generation = annotations_of(self.object).get(TEMPLATE_GENERATION)
         if "updateRevision" in status and POD_LABEL in labels:
@@ -65,14 +65,17 @@ class Owner:
 
     @cached_property
     def by_labels(self) -> list[list[Object]]:
-        """The Pods, grouped by their labels, such as a leader's; the largest group first."""
+        """The Pods grouped by their labels, the largest group first. A leader, for example, may have a label that the others lack."""
         groups = defaultdict(list)
         for pod in self.pods:
             groups[shared_labels(pod)].append(pod)
         return sorted(groups.values(), key=len, reverse=True)
 
     def changes(self, replaced: Object) -> Changes:
-        """What the replacement of a Pod gets. A member of a StatefulSet follows itself; others keep only their labels."""
+        """Return the mutations for the Pod that replaces ``replaced``.
+
+        In a StatefulSet they come from the replaced Pod. Otherwise only the labels do, and the rest comes from the newest Pod.
+        """
         sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
         key = uid_of(sample), uid_of(replaced) if shared_labels(replaced) != shared_labels(sample) else ""
         if key not in self._changes:
@@ -84,7 +87,10 @@ class Owner:
         return self._changes[key]
 
     def _template_of(self, pod: Object) -> Object:
-        """If the dump lacks a Pod's template, only what the present one leaves open is taken from the Pod."""
+        """Return the template that a Pod was created from, or ``NO_TEMPLATE`` if the dump lacks that revision.
+
+        With ``NO_TEMPLATE``, the merge takes from the Pod only the fields that the current template does not set.
+        """
         template = self.object["spec"]["template"]
         if not self._is_current(pod):
             hash_ = labels_of(pod).get(POD_LABEL, "")
@@ -95,7 +101,7 @@ class Owner:
         return {"metadata": template.get("metadata") or {}, "spec": default_pod_spec(template["spec"])}
 
     def _spec_of(self, pod: Object, template: Object) -> Object:
-        """The spec of a Pod without what its controller, the apiserver and the scheduler give to each Pod anew."""
+        """Return a Pod's spec without the per-Pod fields that its controller, the apiserver and the scheduler set."""
         spec = _like(pod["spec"], template, OWN_FIELDS)
         spec.pop("readinessGates", None)  # no controller would set them
         for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
@@ -125,12 +131,12 @@ def workload_name(obj: Object) -> str:
 
 
 def shared_labels(pod: Object) -> frozenset[tuple[str, str]]:
-    """The labels of a Pod that are not its own."""
+    """Return a Pod's labels without the per-Pod ones in ``OWN_KEYS``."""
     return frozenset(pair for pair in labels_of(pod).items() if pair[0] not in OWN_KEYS)
 
 
 def _like(values: Mapping[str, object], template: Object, keys: Iterable[str]) -> Object:
-    """``values`` with these keys as the template has them."""
+    """Return ``values`` with ``keys`` reset to the template's values, or removed where the template lacks them."""
     return {key: value for key, value in values.items() if key not in keys} | {key: template[key] for key in template if key in keys}
 
 

@@ -1,6 +1,7 @@
-"""The text that ``kubesim snapshot`` keeps. Numbers, flags, quantities and times of built-in kinds are always kept.
+"""The allowlist of string fields that ``kubesim snapshot`` does not redact.
 
-These are names, references, enumerations and addresses: what a simulation reads, or needs for an object to stay valid.
+These are the names, references, enumerations and addresses that a simulation reads, or that an object needs to stay valid. Numbers,
+booleans, quantities and times of built-in kinds are always kept.
 """
 
 FIELDS = frozenset(
@@ -30,7 +31,7 @@ FIELDS = frozenset(
     volumeID volumeLifecycleModes volumeMode volumeName volumePath volumesInUse whenDeleted whenScaled whenUnsatisfiable wwids
     """.split()  # noqa: SIM905
 )
-# Fields whose name alone does not say enough, by the end of their type's name.
+# Fields that are allowed only in certain types, by the suffix of the type's name.
 ONLY_IN = frozenset(
     (
         ("Taint", "value"),
@@ -43,7 +44,7 @@ ONLY_IN = frozenset(
         ("EnvFromSource", "prefix"),
     )
 )
-# What a request asks for may carry a token.
+# The target of a request may contain a token.
 NOT_IN = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path"), ("GRPCAction", "service")))
 ANNOTATION_PREFIXES = tuple(
     """
@@ -60,4 +61,4 @@ ANNOTATION_PREFIXES = tuple(
 )
 # Of a custom resource only these are kept, beside its metadata, conditions and Pod templates.
 CUSTOM_FIELDS = frozenset(("replicas", "minReplicas", "maxReplicas", "readyReplicas", "parallelism", "suspend", "paused", "matchLabels"))
-WHOLE_GROUPS = frozenset(("karpenter.sh", "kubesim.dev"))  # whose custom resources a simulation reads
+WHOLE_GROUPS = frozenset(("karpenter.sh", "kubesim.dev"))  # API groups whose custom resources a simulation reads

@@ -60,7 +60,7 @@ class DumpFiles:
         return content.getvalue()
 
     def _members(self, content: bytes, source: str) -> Iterator[tuple[str, bytes]]:
-        if not content.endswith(bytes(2 * tarfile.BLOCKSIZE)):  # tarfile takes a cut between two members for the end
+        if not content.endswith(bytes(2 * tarfile.BLOCKSIZE)):  # tarfile misses a truncation between members
             raise EOFError("no end-of-archive marker")
         self._bytes -= len(content)  # its members are counted instead
         with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as archive:
@@ -89,6 +89,6 @@ def _chunks(file: Any, source: str) -> Iterator[bytes]:
 
 
 def _holds_objects(path: PurePath) -> bool:
-    """Leave out logs, and hidden files such as the ``._nodes.json`` that macOS adds to archives."""
+    """Whether a file may contain objects. Logs do not, nor do hidden files such as the ``._nodes.json`` that macOS adds to archives."""
     is_hidden = any(part.startswith(".") and part != ".." for part in path.parts)
     return not is_hidden and compression.without_suffix(path.name).lower().endswith(SUFFIXES)

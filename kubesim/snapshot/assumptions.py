@@ -1,4 +1,4 @@
-"""Turn the objects of a dump into a cluster that can run: set the clock, remove what calls out, and hold things still."""
+"""Make a dump runnable: set the clock, fill in missing objects, remove webhooks, and hold objects in their dumped state."""
 
 from collections.abc import Iterator
 
@@ -24,7 +24,7 @@ AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
 def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
-    """Make all assumptions, each with its warning. Raises SnapshotError."""
+    """Fill in what the dump lacks, and add a warning for each assumption. Raises SnapshotError."""
     snapshot.now_ns = max(map(parse_time, sorted(set(_times(snapshot)) - {""})), default=snapshot.now_ns)
     _identify(snapshot)
     shortened.fill_in(snapshot)
@@ -57,7 +57,7 @@ def _check_devices(snapshot: Snapshot) -> None:
 
 
 def _times(snapshot: Snapshot) -> Iterator[str]:
-    """Times that had passed when the dump was made."""
+    """Yield timestamps that precede the dump. The simulation starts at the latest one."""
     for obj in snapshot.all(*snapshot.objects):
         yield obj["metadata"].get("creationTimestamp", "")
     for obj in snapshot.all("nodes", "pods"):
@@ -68,7 +68,7 @@ def _times(snapshot: Snapshot) -> Iterator[str]:
 
 
 def _identify(snapshot: Snapshot) -> None:
-    """Give back what a cleaned or hand-written dump lacks. An object gets the uid by which others refer to it."""
+    """Add missing uids, creation times and statuses. An object gets the uid that ownerReferences or a claimRef use for it."""
     cleaned = [
         (resource, obj)
         for resource, objects in snapshot.objects.items()
@@ -92,7 +92,7 @@ def _identify(snapshot: Snapshot) -> None:
 
 
 def _disconnect(snapshot: Snapshot) -> None:
-    """Remove everything that would call a server, or judge requests by users that the simulation does not have."""
+    """Remove webhooks and APIServices, which call external servers, and policy bindings, which may depend on real users."""
     hooks = [name for plural in ADMISSION for name in snapshot.objects.pop(f"{plural}.admissionregistration.k8s.io", {})]
     snapshot.warn("admission webhooks and policy bindings are left out, and only their changes to dumped Pods are repeated", hooks)
     services = snapshot.objects.pop(API_SERVICES, {}).values()
@@ -128,7 +128,7 @@ def _reference(node: Object) -> Object:
 
 
 def _hold(snapshot: Snapshot) -> None:
-    """Hold what its controller had seen: a manifest that was added to the dump has no status, and starts."""
+    """Hold CronJobs and objects with a status in their dumped state. A manifest added to the dump has none, so it is reconciled."""
     snapshot.held = {uid_of(obj) for obj in snapshot.all(*snapshot.objects) if obj.get("status") or obj["kind"] == "CronJob"}
     live = [pod for pod in snapshot.all("pods") if pod["spec"].get("nodeName") and not is_terminal(pod)]
     snapshot.warn("terminating Pods stay and keep their resources", (key_of(pod) for pod in live if is_terminating(pod)))

@@ -1,4 +1,4 @@
-"""The files of support bundles and must-gather folders, which hold more than Kubernetes objects and leave out some kinds' names."""
+"""Read support bundles and must-gather folders. They contain other files besides objects, and some of their lists omit the kind."""
 
 import re
 from collections.abc import Iterator
@@ -63,12 +63,12 @@ class BundleReader:
         return {**listed, **list_type} if "items" in listed and listed.get("kind", "List") == "List" and is_untyped else document
 
     def explain_no_nodes(self) -> str:
-        """One more clause for that error, if files that seem to have the Nodes were skipped."""
+        """Return a hint for the "no Nodes" error, if files that seem to contain the Nodes were skipped."""
         names = [name for name in (*self._untyped, *self._foreign) if _NODES.search(name)]
         return f"; files that do not name the kind of their objects were skipped: {some(names)}" if names else ""
 
     def note(self, snapshot: Snapshot) -> None:
-        """Name what was skipped."""
+        """Add a warning that names the skipped files."""
         snapshot.warn("files without Kubernetes objects are skipped", (re.split("[/:]", name)[-1] for name in self._foreign), minor=True)
         snapshot.warn("files whose objects do not name their kind are skipped", self._untyped, general=True)
 

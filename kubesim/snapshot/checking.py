@@ -1,4 +1,4 @@
-"""Check the model against the dump: would the replacement of each running Pod be like it, and be allowed on its node?"""
+"""Check the model against the dump: each running Pod's replacement should have the same constraints and be allowed on its node."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ GAINED, UNLIKE = "replacements get what Pods have beside their template ({})", "
 
 
 def check(snapshot: Snapshot) -> None:
-    """Warn of what was learned, and of each Pod that the model does not explain."""
+    """Warn about learned admission mutations, and about each Pod that the model does not reproduce."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for owner in owners_of(snapshot).values():
         for assumption, name in _findings(owner):
@@ -54,7 +54,7 @@ def _findings(owner: Owner) -> Iterator[tuple[str, str]]:
 
 
 def _is_like(pod: Object, other: Object) -> bool:
-    """A quick test that most Pods pass: a dump is interned, so equal parts are identical."""
+    """Whether two Pods have the same scheduling constraints and requests. Fast, because equal parts of a dump are shared objects."""
     spec, like = pod["spec"], other["spec"]
     if any(spec.get(field) is not like.get(field) and spec.get(field) != like.get(field) for field in SCHEDULED_BY):
         return False
@@ -62,7 +62,7 @@ def _is_like(pod: Object, other: Object) -> bool:
 
 
 def _scheduled_by(spec: Object) -> Object:
-    """All that the scheduler reads of a spec, but for the tolerations that built-in admission adds to most Pods."""
+    """Return the fields of a spec that affect scheduling, without the default tolerations that built-in admission adds."""
     parts = {field: unmerged(spec[field]) for field in SCHEDULED_BY if spec.get(field)}
     parts["tolerations"] = [each for each in spec.get("tolerations", ()) if each.get("key") not in DEFAULT_TOLERATIONS]
     return parts | {"requests": dict(pod_requests({**spec, "overhead": None})), "host ports": host_ports(spec)}
@@ -73,7 +73,7 @@ def _differences(left: Object, right: Object) -> str:
 
 
 def _misplaced(snapshot: Snapshot) -> Iterator[str]:
-    """Passing taints and cordons are no fault of the model."""
+    """Yield the Pods whose node violates their selector, affinity or tolerations. Transient node.kubernetes.io taints are ignored."""
     for pod in active(snapshot.all("pods")):
         spec, node = pod["spec"], snapshot.get("nodes", "", pod["spec"].get("nodeName", ""))
         if node is None or (controller_of(pod) or {"kind": "Node"})["kind"] in ("Node", "DaemonSet"):

@@ -1,4 +1,4 @@
-"""Sort the documents of a dump into a snapshot: unroll lists, and map kinds and versions to those of v1.36."""
+"""Collect the documents of a dump into a snapshot: flatten Lists, and map kinds and versions to those of v1.36."""
 
 from collections import defaultdict
 from typing import Any
@@ -15,7 +15,7 @@ from kubesim.snapshot.conforming import Conformer
 from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object
 
-HEADER = "kubesim"  # the key under which our own files say what they are
+HEADER = "kubesim"  # the key of the header in files that kubesim writes
 IGNORED = frozenset((("", "ComponentStatus"), ("events.k8s.io", "Event")))  # not stored; a second view of the core Events
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 
@@ -115,7 +115,10 @@ class Collector:
         snapshot.warn("of objects that appear twice the last one counts", self._repeated)
 
     def _note_left_out(self) -> None:
-        """A misspelt or outdated form of a built-in kind bears on every answer. The group of a custom resource has a dot."""
+        """Warn about skipped kinds.
+
+        A misspelt or outdated built-in kind may affect every answer. Custom resources are recognized by the dot in their group.
+        """
         known, unknown = {name.lower() for _, name in self._built_in}, set[str]()
         for (group, name), objects in self._custom.items():
             is_built_in = "." not in group and (not group or name.lower() in known)

@@ -16,7 +16,7 @@ from kubesim.types import Object
 
 PARTS_MAX = 1 << 16
 NULLABLE = frozenset(("lastProbeTime", "lastTransitionTime", "eventTime", "firstTimestamp", "lastTimestamp"))  # as servers write them
-# The ends of the names of the definitions whose required fields a simulation reads. Elsewhere a dump may be shortened.
+# Name suffixes of the schema types whose required fields a simulation reads. Other types may lack required fields.
 SIMULATED = (
     "DeploymentSpec", "SetSpec", "JobSpec", "PodSpec", "AutoscalerSpec", "ResourceSliceSpec", "VolumeAttachmentSpec",
     "Selector", "SelectorRequirement", "Term", "TopologySpreadConstraint", ".Container", ".Volume", ".Taint", "ContainerPort",
@@ -26,7 +26,7 @@ _SCALARS = {"s": str, "y": str, "t": str, "u": str, "i": int, "l": int, "b": boo
 
 
 class Misfit(ValueError):
-    """A value has the wrong type; ``schema.check`` says which."""
+    """A value has the wrong type. ``schema.check`` provides the details."""
 
 
 @cache
@@ -48,7 +48,10 @@ class Conformer:
         self._absent: set[str] = set()  # the required fields that the present object lacks
 
     def conform(self, obj: Object, kind: Kind) -> Object:
-        """Return an object of a kind. Raises ValueError. Only one that lacks a required field is validated, as zero may be allowed."""
+        """Return the object fitted to the schema of its kind. Raises ValueError.
+
+        It is validated only if it lacks a required field, because the zero value of that field may be valid.
+        """
         self._absent.clear()
         fitted: Object = self.struct(obj, kind.schema)
         for error in kind.validate(kind.default(fitted)) if self._absent else ():

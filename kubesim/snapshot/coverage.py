@@ -1,4 +1,4 @@
-"""Notice that a dump may have only some namespaces. Its nodes then look emptier than they are, which no other check can see."""
+"""Detect a dump that may cover only some namespaces. Its nodes look emptier than they are, and no other check would notice."""
 
 from kubesim.api.meta import namespace_of
 from kubesim.snapshot.model import Snapshot, some

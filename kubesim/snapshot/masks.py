@@ -50,7 +50,7 @@ def unmask(snapshot: Snapshot) -> None:
 
 @lru_cache(1024)
 def is_masked(text: str) -> bool:
-    """Whether a string stands where an address or a range is expected, and is neither."""
+    """Whether the value of an address field is neither an IP address nor a CIDR."""
     if not text or is_plain_ipv4(text):
         return False
     try:
@@ -61,7 +61,7 @@ def is_masked(text: str) -> bool:
 
 
 def _replaced(value: Any, path: list[str], make: Callable[[], str]) -> Any:
-    """The value itself, unless an address at the path is masked."""
+    """Return ``value`` with masked addresses at ``path`` replaced, or the same object if there are none."""
     if isinstance(value, list):
         items = [_replaced(item, path, make) for item in value]
         return value if items == value else items

@@ -4,7 +4,7 @@ from typing import Any
 
 from kubesim.types import Object
 
-WHOLE = frozenset(("resources", "nodeSelectorTerms", "command", "args"))  # a mixture of two would be invalid, or mean something else
+WHOLE = frozenset(("resources", "nodeSelectorTerms", "command", "args"))  # atomic: a merged value would be invalid or wrong
 NAMED = frozenset(("containers", "initContainers", "volumes", "env", "resourceClaims"))
 
 

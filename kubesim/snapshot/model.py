@@ -30,12 +30,12 @@ class Snapshot:
         objects: By resource (``pods``, ``deployments.apps``), then by ``namespace/name``.
         now_ns: The time at which the clock starts.
         warnings: One sentence for each assumption.
-        subjects: For a warning that applies to some objects only, its assumption and their names. Others bear on every answer.
+        subjects: For a warning that applies to some objects only, its assumption and their names. Others apply to every answer.
         kinds: The kinds that were dumped, even as an empty list; None if nothing was left out.
         held: Uids of the objects that their controller or kubelet leaves alone until they are affected by a change.
         absent_owners: Uids of owners that count as existing.
         replaced_owners: Uids of owners without a simulated controller, whose Pods are replaced by copies.
-        expected_pods: By a PodDisruptionBudget's uid, the dumped count, for use when its Pods' owners cannot be asked.
+        expected_pods: By a PodDisruptionBudget's uid, the dumped count, for use when its Pods' owners cannot be read.
         down_nodes: Nodes whose kubelet does not run.
         service_cidr: The range of Service addresses.
         revision: The store's revision in a saved cluster; 0 for a dump, whose objects are renumbered.
@@ -84,7 +84,7 @@ class Snapshot:
         return self.kinds is not None and kind not in self.kinds
 
     def stand_in(self, resource: str, namespace: str, name: str, metadata: Object | None = None, **fields: object) -> Object:
-        """Return the named object, after making one of ``fields`` if there is none."""
+        """Return the named object. If the dump lacks it, first add a placeholder with ``fields``."""
         found = self.get(resource, namespace, name)
         if found is None:
             kind = KINDS.by_resource(resource)
@@ -100,9 +100,9 @@ class Snapshot:
         return {**obj, "metadata": {**made, **obj["metadata"]}}
 
     def warn(self, assumption: str, names: Iterable[str], *, general: bool = False, minor: bool = False) -> None:
-        """Note an assumption once, with examples of what it applies to; nothing if there are none.
+        """Add one warning for an assumption, with examples from ``names``. Do nothing if ``names`` is empty.
 
-        It bears on the answers that involve these objects; a ``general`` one on all, and a ``minor`` one on none.
+        What-if answers show it if they involve these objects. They always show a ``general`` warning, and never a ``minor`` one.
         """
         if distinct := sorted(set(names)):
             self.warnings.append(f"{assumption}: {some(distinct)}")

@@ -92,7 +92,10 @@ def _replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: li
 
 
 def _daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
-    """The controller overwrites a Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod."""
+    """Rebuild a DaemonSet from its Pods.
+
+    The controller overwrites each Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod.
+    """
     template = template_from(live[-1])
     spec = template["spec"]
     affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}

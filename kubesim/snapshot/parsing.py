@@ -19,7 +19,7 @@ BATCH_BYTES = 1 << 16
 HEAD_BYTES = 4096
 FALSE_CUTS_MAX = 64
 LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
-_BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # strings to rapidyaml
+_BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # rapidyaml reads these as strings
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
 _YAML_ITEMS = re.compile(rb"^items:\n(?=( *- ))", re.MULTILINE)
 _YAML_END = re.compile(rb"\n(?:[^ \n#-]|---)")
@@ -80,7 +80,7 @@ def _split(content: bytes, boundary: bytes, offset: int) -> Iterator[bytes]:
 
 
 def _without_logs(content: bytes) -> bytes:
-    """``kubectl cluster-info dump`` without an output folder prints container logs between its lists."""
+    """Remove the container logs that ``kubectl cluster-info dump`` prints between its lists when it has no output folder."""
     kept, position = [], 0
     while (start := content.find(b"\n" + LOG_START, position)) >= 0 and (end := content.find(LOG_END, start)) >= 0:
         kept.append(content[position:start])
@@ -89,7 +89,7 @@ def _without_logs(content: bytes) -> bytes:
 
 
 def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
-    """Cut where the text looks like the start of the first item. A batch parses only if the cut is really between two items."""
+    """Split a JSON List wherever the opening text of its first item recurs. A split inside an item is detected: it does not parse."""
     found = _JSON_ITEMS.search(content, 0, HEAD_BYTES)
     header = found and _json_or_none(content[: found.start(1)] + b"]}")
     if found is None or header is None:
@@ -118,7 +118,7 @@ def _json_or_none(text: bytes | str) -> Any:
 
 
 def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
-    """Each item starts with a dash in the same column."""
+    """Split a YAML List into batches of items. Each item starts with a dash in the same column."""
     found = _YAML_ITEMS.search(content, 0, HEAD_BYTES)
     if found is None or len(content) < BATCH_BYTES:
         return content

@@ -1,4 +1,4 @@
-"""From files to a ``Snapshot``."""
+"""Read files into a ``Snapshot``."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -67,7 +67,7 @@ def read_snapshot(
 
 @contextmanager
 def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
-    """Report an object that no server would have stored as bad input. Dumps are not validated, so it fails where it is first used."""
+    """Turn an exception caused by a malformed object into SnapshotError. Dumps are not validated, so it occurs at first use."""
     try:
         yield
     except SnapshotError:

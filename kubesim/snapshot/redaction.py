@@ -1,4 +1,4 @@
-"""Reduce dumped objects to what a simulation reads. Text is kept only if ``allowed.py`` lists it, so an unknown field leaks nothing."""
+"""Reduce dumped objects to what a simulation reads. Only strings listed in ``allowed.py`` are kept, so unknown fields leak nothing."""
 
 from functools import cache
 from typing import Any
@@ -21,7 +21,7 @@ TEXT = ("s", "y")  # the schema's codes of strings and bytes
 
 
 def redact(obj: Object, keep_values: bool = False) -> None:
-    """Blank, in place, all text that is not allowed. With ``keep_values``, only that of a Secret."""
+    """Blank all strings that are not on the allowlist, in place. With ``keep_values``, redact only Secrets."""
     obj["metadata"].pop("managedFields", None)
     if keep_values and obj["kind"] != "Secret":
         return
@@ -46,7 +46,7 @@ def _built_in() -> dict[tuple[str, str], Kind]:
 
 
 def _struct(value: Object, name: str) -> Object:
-    """What is allowed of a value of a built-in type. Fields that v1.36 does not have are dropped."""
+    """Return the allowed parts of a value of a built-in type. Fields that v1.36 does not have are dropped."""
     known, type_name = schema.definition(name), name.rpartition(".")[2]
     if known is None or not isinstance(value, dict):
         return {}
@@ -63,7 +63,7 @@ def _struct(value: Object, name: str) -> Object:
 
 
 def _field(value: Any, at: Field, type_name: str, key: str) -> Any:
-    """What is allowed of one field; None for nothing."""
+    """Return the allowed parts of one field, or None to drop it."""
     if value is None:
         return None
     if key == "annotations":
@@ -96,7 +96,7 @@ def _annotations(values: Any) -> Object:
 
 
 def _command(words: list[str]) -> list[str]:
-    """A command that ends as this one does in a simulation."""
+    """Return a harmless command that exits like the original in a simulation."""
     ending = ending_of(words)
     if ending is None:
         return [PLACEHOLDER]
@@ -104,7 +104,7 @@ def _command(words: list[str]) -> list[str]:
 
 
 def _custom(value: Any) -> Any:
-    """Of a value without a schema: Pod templates, conditions and ``allowed.CUSTOM_FIELDS``, each in its place."""
+    """Redact a value without a schema. Only Pod templates, conditions and ``allowed.CUSTOM_FIELDS`` are kept."""
     if isinstance(value, list):
         return [kept for kept in map(_custom, value) if kept]
     if not isinstance(value, dict):
@@ -125,7 +125,7 @@ def _custom(value: Any) -> Any:
 
 
 def _pod_spec(value: Object) -> Object:
-    """Nothing is kept of what only resembles a Pod's spec, since its fields may mean anything."""
+    """Redact a PodSpec. A value that only resembles one is dropped, since its fields may mean anything."""
     return {} if any(problem.kind == "type" for problem in schema.check(value, POD_SPEC)) else _struct(value, POD_SPEC)
 
 
@@ -136,7 +136,7 @@ def _with_allowed_annotations(value: Any) -> Any:
 
 
 def _definition_spec(spec: Object) -> Object:
-    """A definition is its authors' public schema, but for the address of its conversion webhook."""
+    """Keep a CRD's spec, which is public, except for the address of its conversion webhook."""
     webhook = (spec.get("conversion") or {}).get("webhook")
     if not webhook:
         return spec

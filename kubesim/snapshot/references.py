@@ -1,4 +1,4 @@
-"""Stand-ins for what the Pods of a dump refer to: namespaces, accounts, classes, Secrets, ConfigMaps and volumes."""
+"""Placeholders for missing objects that dumped Pods refer to: Namespaces, ServiceAccounts, classes, Secrets, ConfigMaps, volumes."""
 
 from kubesim.api.csi import ATTACHMENTS, attachment_name, csi_volume
 from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
@@ -76,7 +76,7 @@ def _add_volumes(snapshot: Snapshot) -> None:
 
 
 def _add_claim(snapshot: Snapshot, pod: Object, name: str) -> None:
-    """A pending Pod may be waiting for this very claim, so its stand-in stays unbound."""
+    """Add a placeholder PersistentVolumeClaim. It stays unbound for a pending Pod, which may be waiting for that claim."""
     spec: Object = {"accessModes": MODES, "resources": {"requests": SIZE}, "storageClassName": ""}
     metadata: Object = {}
     status: Object = {"phase": "Pending"}
@@ -97,7 +97,7 @@ def _add_volume(snapshot: Snapshot, claim: Object) -> None:
 
 
 def _rename_attachments(snapshot: Snapshot) -> None:
-    """The simulated attacher finds an attachment by a name of its own making, and would never remove the real one's finalizer."""
+    """Rename VolumeAttachments as the simulated attacher names them. Otherwise it would never remove their finalizers."""
     for attachment in snapshot.objects.pop(ATTACHMENTS, {}).values():
         spec = attachment["spec"]
         volume = snapshot.get(VOLUMES, "", spec["source"].get("persistentVolumeName", ""))

@@ -26,7 +26,7 @@ def template_from(pod: Object) -> Object:
 
 
 def unmerged(value: Any) -> Any:
-    """Take out of label selectors what the apiserver merged into them from ``matchLabelKeys``: it refuses a key that is in both."""
+    """Remove the selector terms that the apiserver derived from ``matchLabelKeys``. It rejects a new Pod with a key in both."""
     if isinstance(value, list):
         return [unmerged(item) for item in value]
     if not isinstance(value, dict):
@@ -39,7 +39,7 @@ def unmerged(value: Any) -> Any:
 
 
 class PodReplacer(ControllerBase):
-    """Replaces the Pods of ``owners`` (uids) while the owner exists; the ``absent`` ones always do.
+    """Replaces the Pods of ``owners`` (uids) while the owner exists. Owners in ``absent`` always count as existing.
 
     A Pod with a generated name is replaced when its deletion begins. Any other keeps its name, so it must be gone first.
     """

@@ -43,7 +43,7 @@ def restored_store(
 
 
 def _kernel_seed(snapshot: Snapshot, seed: int) -> int:
-    """A seed that does not draw the snapshot's uids again, even if a simulation with this seed made it."""
+    """Derive a seed that does not generate the snapshot's uids again, even if the snapshot came from a simulation with ``seed``."""
     uids = "".join(sorted(map(uid_of, snapshot.all(*snapshot.objects))))
     return int.from_bytes(blake2b(f"{seed}/{uids}".encode(), digest_size=8).digest())
 
@@ -70,7 +70,7 @@ def _fill(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bo
 
 
 def _lease_of(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, int], now_ns: int) -> int:
-    """A lease that ends an hour after the Event was last written. ``leases`` has those granted so far, by their minutes."""
+    """Return an etcd lease that expires an hour after the Event's last write. ``leases`` caches the granted ones by minute."""
     written = (event.get("series") or {}).get("lastObservedTime") or event.get("lastTimestamp") or event["metadata"]["creationTimestamp"]
     minutes = max(0, EVENT_TTL_SECONDS * SECOND + parse_time(written) - now_ns) // MINUTE + 1
     if minutes not in leases:

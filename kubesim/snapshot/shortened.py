@@ -1,4 +1,4 @@
-"""Give back what a cleaned or shortened dump lacks, where it follows from the rest."""
+"""Restore fields that a cleaned or shortened dump lacks, where they can be derived from the rest."""
 
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.documents import value_at
@@ -17,7 +17,7 @@ ESTABLISHED = {
 
 
 def fill_in(snapshot: Snapshot) -> None:
-    """Complete Pods, Jobs, PriorityClasses and CustomResourceDefinitions. Raises SnapshotError where nothing tells what is missing."""
+    """Complete Pods, Jobs, PriorityClasses and CustomResourceDefinitions. Raises SnapshotError if a value cannot be derived."""
     for pod in snapshot.all("pods"):
         if "qosClass" not in pod["status"] or "phase" not in pod["status"]:
             phase = "Running" if is_true(pod, "Ready") else "Pending"
@@ -33,7 +33,7 @@ def fill_in(snapshot: Snapshot) -> None:
 
 
 def _select_job_pods(snapshot: Snapshot) -> None:
-    """The apiserver generates a Job's selector, so tools that clean manifests remove it."""
+    """Restore the selectors of Jobs. The apiserver generates them, so tools that clean manifests remove them."""
     jobs = {uid_of(job): job for job in snapshot.all(JOBS) if "selector" not in job["spec"]}
     for uid, job in jobs.items():
         template = with_labels({"metadata": {}, **job["spec"]["template"]}, {JOB_LABEL: uid})

@@ -20,7 +20,7 @@ def learn_storage(snapshot: Snapshot) -> None:
     for volume in snapshot.all(VOLUMES):
         usage.note(volume, name_of(volume))
     drivers = {name_of(each): each["provisioner"] for each in snapshot.all(CLASSES)}
-    disks = defaultdict(list)  # the classes of a driver that report the same free space in one place draw on the same disks
+    disks = defaultdict(list)  # a driver's classes share disks if they report equal free space in one topology segment
     for each in capacities:
         disks[drivers.get(each["storageClassName"]), repr(each.get("nodeTopology")), each["capacity"]].append(each)
     for sharing in disks.values():
@@ -31,7 +31,10 @@ def learn_storage(snapshot: Snapshot) -> None:
 
 
 def _learn_topology(snapshot: Snapshot) -> None:
-    """The volumes of a class show its topology best: a zonal driver may have a regional class. Else its driver's CSINodes do."""
+    """Infer each StorageClass's topology from its PersistentVolumes, or else from its driver's CSINodes.
+
+    Volumes are the better source, because a zonal driver may have a regional class.
+    """
     values = Counter(key for key, _ in {pair for node in snapshot.all("nodes") for pair in labels_of(node).items()})
     registered, seen = defaultdict[str, set[str]](set), defaultdict(list)
     for entry in (entry for each in snapshot.all(CSI_NODES) for entry in value_at(each, "spec.drivers") or ()):

@@ -33,7 +33,10 @@ def _by_owner(objects: list[Object]) -> dict[str, list[Object]]:
 
 
 def _mark_old_replica_sets(snapshot: Snapshot) -> None:
-    """Once env values are blanked, older ReplicaSets may equal the current one, and the controller would roll back to the oldest."""
+    """Keep the templates of old ReplicaSets distinct from the current one.
+
+    Redacting env values can make them equal, and the Deployment controller would then roll back to the oldest.
+    """
     sets = _by_owner(snapshot.all(REPLICA_SETS))
     for deployment in snapshot.all(DEPLOYMENTS):
         equal = [each for each in sets[uid_of(deployment)] if equal_ignoring_hash(each["spec"]["template"], deployment["spec"]["template"])]
@@ -44,7 +47,7 @@ def _mark_old_replica_sets(snapshot: Snapshot) -> None:
 
 
 def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
-    """Give the newest revision of each set its present template: the dumped data has the defaults of the version that wrote it."""
+    """Copy each StatefulSet's and DaemonSet's template into its newest ControllerRevision, which may have older defaults."""
     revisions, rebuilt = _by_owner(snapshot.all(REVISIONS)), []
     for owner in snapshot.all(DAEMON_SETS, STATEFUL_SETS):
         own, status = by_revision(revisions[uid_of(owner)]), owner.get("status", {})
