@@ -1,4 +1,4 @@
-"""What the answers to all questions have in common."""
+"""The base class of what-if results."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence

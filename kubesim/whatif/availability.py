@@ -1,4 +1,4 @@
-"""For how long Services and PodDisruptionBudgets have too few serving Pods, from the counts that a run's results use too."""
+"""Measure how long Services and PodDisruptionBudgets have too few serving Pods. The counts come from ``observe/replicas.py``."""
 
 from itertools import pairwise
 
@@ -14,7 +14,10 @@ BUDGET = "PodDisruptionBudget"
 
 
 class Availability:
-    """Follows groups of Pods from now on. One is short while it has fewer serving Pods than it needs, and fewer than now."""
+    """Tracks the Pods of Services or PodDisruptionBudgets from the time of construction.
+
+    A group has a shortage while it has fewer serving Pods than it needs, and also fewer than it had at the start.
+    """
 
     def __init__(self, replicas: Replicas, needs: dict[Key, int], now_ns: int) -> None:
         self._replicas = replicas
@@ -27,7 +30,7 @@ class Availability:
         return tuple(_name(key) for key in self._replicas.selecting(pod) if key in self._needed)
 
     def shortages(self) -> dict[str, float | None]:
-        """The seconds for which each was short, the longest first; None if it still is."""
+        """Return each group's total shortage in seconds, the longest first; None if the shortage has not ended."""
         lasting, ended_ns = [], {}
         for key, needed in self._needed.items():
             group = self._replicas.groups[key]
@@ -45,14 +48,14 @@ def _name(key: Key) -> str:
 
 
 def of_services(cluster: Cluster) -> Availability:
-    """A Service needs one Pod."""
+    """Track Services, each of which needs one serving Pod."""
     replicas = cluster._replicas
     needs = {key: 1 for key, group in replicas.groups.items() if key[1] == SERVICE and group.desired}
     return Availability(replicas, needs, cluster.kernel.now_ns)
 
 
 def of_budgets(cluster: Cluster) -> Availability:
-    """A PodDisruptionBudget needs its ``desiredHealthy``."""
+    """Track PodDisruptionBudgets, each of which needs ``desiredHealthy`` Pods."""
     needs = {}
     for budget in cluster.objects(BUDGETS):
         key = namespace_of(budget), BUDGET, name_of(budget)

@@ -1,4 +1,4 @@
-"""The warnings of an answer: those that bear on it come first, and the other assumptions are summed up in a line."""
+"""Select the warnings of an answer. Relevant ones come first, and the other assumptions are summarized in one line."""
 
 from collections.abc import Collection, Iterable, Iterator
 
@@ -27,7 +27,7 @@ GAPS = {
 
 
 def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gaps: Iterable[str], names: Iterable[str] = ()) -> None:
-    """Add to an answer's own warnings those about these Pods, about other objects by name, and about the kinds that it depends on."""
+    """Add the warnings that concern ``pods``, the objects in ``names``, and those kinds in ``gaps`` that the dump lacks."""
     snapshot = cluster.config.snapshot or Snapshot("")
     kinds = [*gaps, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
     involved = {*names, *_involved(cluster, pods)}
@@ -71,7 +71,7 @@ def _involved(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
 
 
 def competing(cluster: Cluster) -> list[str]:
-    """The keys of the Pods whose room is in doubt, which bear on any shortage: pending and terminating ones."""
+    """Return the keys of pending, terminating and finished Pods. Assumptions about them affect any shortage of capacity."""
     return [key_of(pod) for pod in cluster.objects("pods") if not node_of(pod) or not is_active(pod)]
 
 

@@ -1,4 +1,4 @@
-"""Demand that would not show as Pods in a simulation. It is rewritten so that it does, or else named."""
+"""Handle workloads whose Pods a simulation would not schedule, such as suspended Jobs: rewrite them, or report them as uncounted."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -22,7 +22,7 @@ SCALED = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
 
 @dataclass
 class Demand:
-    """A manifest as it is simulated. ``uncounted`` has what it asks for beside that, by workload, with the reason."""
+    """A manifest rewritten for simulation. ``uncounted`` maps each workload that cannot be simulated to the reason."""
 
     manifest: Manifest
     uncounted: dict[str, str] = field(default_factory=dict)
@@ -30,15 +30,15 @@ class Demand:
 
     @property
     def warnings(self) -> list[str]:
-        """A sentence for each workload that is not counted, or not as it was given."""
+        """One sentence for each workload that is uncounted or was rewritten."""
         return [*(f"{name} is not counted: {why}" for name, why in self.uncounted.items()), *self.rewritten]
 
 
 def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False) -> Demand:
     """Rewrite a manifest so that all its Pods are created and scheduled.
 
-    With ``is_applied``, its Jobs and Pods never end, or they would seem to fit by taking turns, and a custom workload counts with
-    the Pods that it does not have yet.
+    With ``is_applied``, Jobs and bare Pods never finish; otherwise they would seem to fit by running one after another. A custom workload
+    then counts only the replicas that do not exist yet.
     """
     demand, items = Demand(manifest), list[Item]()
     built_in = {(kind.group, kind.kind): kind.resource for kind in KINDS}
@@ -60,7 +60,7 @@ def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False)
 
 
 def scale_to_minimums(cluster: Cluster) -> None:
-    """Do now what HorizontalPodAutoscalers do within a minute, even without metrics."""
+    """Scale workloads up to their HorizontalPodAutoscaler's ``minReplicas`` now. The controller does so even without metrics."""
     for name, least in _minimums(list(cluster.objects(AUTOSCALERS))).items():
         namespace, kind, own = name.split("/", 2)
         resource = cluster.apiserver.registry.of({"apiVersion": "v1" if kind == "ReplicationController" else "apps/v1", "kind": kind})
@@ -70,7 +70,7 @@ def scale_to_minimums(cluster: Cluster) -> None:
 
 
 def waiting_demand(cluster: Cluster) -> dict[str, str]:
-    """The workloads of a cluster that wait for something other than nodes, and will then need room."""
+    """Return the workloads that will need capacity later, with the reason: suspended, gated, or waiting for another scheduler."""
     found = {_name(job): "the Job is suspended" for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
     for pod in cluster.objects("pods"):
         if is_active(pod) and not node_of(pod) and not stays_with_node(pod):
@@ -91,7 +91,7 @@ def _count(obj: Object) -> int:
 
 
 def _minimums(objects: list[Object]) -> dict[str, int]:
-    """By workload, the least that its HorizontalPodAutoscaler or KEDA's ScaledObject keeps."""
+    """Return the minimum replicas by workload, from HorizontalPodAutoscalers and KEDA ScaledObjects."""
     found = {}
     for obj in (each for each in objects if each["kind"] in ("HorizontalPodAutoscaler", "ScaledObject")):
         least, target = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount"), value_at(obj, "spec.scaleTargetRef")
@@ -109,7 +109,7 @@ def _at_minimum(cluster: Cluster, obj: Object, resource: str, least: int, is_app
 
 
 def _runnable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand: Demand) -> Object:
-    """A workload without what keeps its Pods from being scheduled. A malformed one stays as it is, for ``apply`` to refuse."""
+    """Remove ``suspend``, scheduling gates and an unknown ``schedulerName``. A malformed workload is left for ``apply`` to reject."""
     template, steps = value_at(obj, path) if path else obj, []
     if not isinstance(template, dict) or not isinstance(spec := template.get("spec"), dict):
         return obj
@@ -128,7 +128,7 @@ def _runnable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand
 
 
 def _stand_in(cluster: Cluster, item: Item, replicas: int, is_applied: bool, demand: Demand) -> Iterator[Item]:
-    """A custom workload that has the form of a Deployment counts as a ReplicaSet."""
+    """Yield a ReplicaSet in place of a custom workload with a Deployment-like spec. Record any other as uncounted."""
     obj, name = item.object, _name(item.object)
     if obj["kind"] == "ScaledObject":
         return

@@ -108,7 +108,7 @@ class Drains(Answer):
         return f"{fine:,} of {counted(len(self.scenarios), 'node')} can be drained{rest}."
 
     def sections(self) -> Sequence[Section]:
-        """What stands in the way of each node."""
+        """The tables of what makes each node's drain harmful."""
         rows = [(each.nodes[0], *row) for each in self.scenarios for row in _obstacles(each)]
         return [Section("What blocks or breaks", ("Node", "What", "Why"), rows)]
 
@@ -180,7 +180,7 @@ def drain(
 
 
 def drain_patiently(cluster: Cluster, names: Sequence[str]) -> Drained:
-    """Drain nodes until they are empty or nothing moves any more."""
+    """Drain nodes until they are empty or the drain makes no more progress."""
     cluster.cordon(*names)
     return empty_nodes(cluster, names, PATIENCE_NS, is_patient=True)
 

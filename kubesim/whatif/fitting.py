@@ -1,4 +1,4 @@
-"""How many more of a Pod, a workload or a mix fit: copies are created one by one until the scheduler or admission refuses one."""
+"""Count how many more Pods or sets of workloads fit, by creating copies until the scheduler or admission rejects one."""
 
 import re
 from collections import Counter
@@ -35,7 +35,7 @@ class Capacity(Answer):
     Attributes:
         fits: How many more fit, in ``unit``.
         unit: "Pod" for one Pod or workload, whose replicas are counted; "set" for a mix, whose complete copies are.
-        required: How many must fit for a fine result.
+        required: How many must fit for the result not to be harmful.
         message: What the scheduler, or admission, says about the first Pod that does not fit; empty if the limit was reached.
         runs_out: The reasons in that message, each with its number of nodes.
         stopped_at: The workload of that Pod.
@@ -86,7 +86,7 @@ def capacity(
     Args:
         cluster: It stays unchanged.
         sources: Manifests, as for ``Cluster.apply``. Objects other than Pods and replicated workloads are applied once.
-        at_least: How many must fit for a fine result; by default what the manifests ask for.
+        at_least: How many must fit for the result not to be harmful; by default what the manifests ask for.
         limit: Stop after this many Pods.
         progress: Called with a line of text from time to time.
 
@@ -117,7 +117,7 @@ def capacity(
 
 
 class _Filler:
-    """Fills a cluster with copies, and an answer with their count."""
+    """Creates copies of Pods until one does not fit, and records the counts in the answer."""
 
     def __init__(self, cluster: Cluster, answer: Capacity, show: Progress) -> None:
         self._cluster = cluster
@@ -146,7 +146,7 @@ class _Filler:
         answer.runs_out = dict(Counter(counts).most_common())
 
     def _place_set(self, shapes: Sequence[Shape], limit: int) -> Iterator[tuple[Shape, Object]]:
-        """Place one unit, as far as it goes."""
+        """Place the Pods of one unit, and stop at the first that does not fit."""
         own: list[tuple[Shape, Object]] = []
         for shape in (each for each in shapes for _ in range(min(each.replicas, limit) if len(shapes) > 1 else 1)):
             try:

@@ -1,4 +1,4 @@
-"""Predict where the scheduler would put Pods, with its engine alone. That costs a small part of a simulation, and can be undone."""
+"""Predict placements with the scheduling engine alone. This is much cheaper than a simulation, and can be undone."""
 
 from collections.abc import Iterable, Iterator
 
@@ -48,11 +48,11 @@ class Forecast:
         return [pod for pod in self._engine.pods(node) if is_active(pod) and not stays_with_node(pod)]
 
     def cordon(self, name: str, is_cordoned: bool = True) -> None:
-        """Close a node to new Pods, or open it."""
+        """Cordon or uncordon a node."""
         self._engine.open_trials[-1].cordon(name, is_cordoned)
 
     def add_node(self, template: NodeTemplate, name: str, daemons: Iterable[Object]) -> None:
-        """Add a fresh node with copies of the Pods that every such node runs."""
+        """Add a new node with copies of its DaemonSet Pods, ``daemons``."""
         node = template.named(name)
         self._engine.add_node(node)
         for resource, obj in template.companions(node):
@@ -61,7 +61,7 @@ class Forecast:
             self.add_pod(with_field(pod, ("metadata", "uid"), f"{name}/{uid_of(pod)}"), name)
 
     def remove_nodes(self, names: Iterable[str]) -> list[Object]:
-        """Delete nodes; return the Pods that need another."""
+        """Delete nodes; return the Pods that have to be rescheduled."""
         displaced = []
         for name in names:
             displaced += self.movable(name)
@@ -106,7 +106,7 @@ class Forecast:
         return stuck
 
     def sibling(self, pod: Object, name: str) -> Object:
-        """The Pod of a StatefulSet that will follow this one, with claims of its own."""
+        """Return a later Pod of the same StatefulSet, with the given name and its own claims."""
         volumes = []
         for volume in pod["spec"].get("volumes", ()):
             own = volume.get("persistentVolumeClaim", {}).get("claimName", "")

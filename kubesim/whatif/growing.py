@@ -1,4 +1,4 @@
-"""Which nodes to add. The scheduling engine proposes them; in a simulation they join, and then the manifests are applied."""
+"""Find the nodes to add. A ``Forecast`` proposes them; a simulation verifies the choice by adding them and applying the manifests."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -38,11 +38,14 @@ class Growth:
 
     @cached_property
     def supplies(self) -> list[Supply]:
-        """One new node of each offer, with its DaemonSets' Pods and what they leave free."""
+        """One new node of each offer, with its DaemonSet Pods and the resources that remain free."""
         return self._trials.run("measuring DaemonSets", self._measure)
 
     def search(self, budget: Callable[[int], int]) -> Search:
-        """Add nodes until nothing more gets placed, then look for a cheaper way; ``budget`` gives the simulations for so many Pods."""
+        """Add nodes until no more Pods get placed, then look for a cheaper choice.
+
+        ``budget(pod_count)`` returns the number of simulations that the search may run.
+        """
         counts, first = self.nothing, self.outcome(self.nothing)
         if first.pending or any(first.shortage):
             greedy = Greedy(self.offers, self.supplies, self._sizes, self.outcome)
@@ -87,7 +90,7 @@ class Growth:
         ]
 
     def _victims(self) -> list[Object]:
-        """The Pods that were preempted and lost their work."""
+        """Return the preempted Pods whose work is lost: bare Pods, and those that would have to start over."""
         preempted = {event["involvedObject"].get("uid") for event in self._cluster.events(reason="Preempted")}
         old = (pod for uid, pod in self._settled.items() if uid in preempted and is_active(pod))
         return [pod for pod in old if not is_replaceable(pod)]
@@ -103,7 +106,7 @@ class Growth:
         return outcome._replace(reasons=dict(_refused(cluster, revision)) | outcome.reasons)
 
     def _predict(self) -> tuple[Counts, Outcome]:
-        """Apply the manifests to learn their Pods, and search by placing those again and again."""
+        """Apply the manifests once to get their Pods, then search by placing those Pods in a ``Forecast``."""
         cluster = self._cluster
         self.apply(self.nothing)
         forecast, pods, victims = Forecast(cluster), self.new_pods(), self._victims()
@@ -141,7 +144,7 @@ class Growth:
         return self._needs([pod for pod in self.new_pods() if workload_of(self._cluster, pod) not in goal.reasons])
 
     def _needs(self, wanted: list[Object]) -> list[Need]:
-        """Every new Pod may go anywhere. Old Pods stay, unless a rollout or a preemption may remove them."""
+        """Return the resources that new nodes must supply. Bound Pods keep theirs, unless a rollout or preemption may remove them."""
         cluster = self._cluster
         owners = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
         old = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._settled or stays_with_node(pod))
@@ -158,12 +161,12 @@ def _waiting_behind(cluster: Cluster, pod: Object) -> Iterator[str]:
         for ordinal in range(int(name_of(pod).rpartition("-")[2]) + 1, end):
             if (later := peek("pods", namespace, f"{name_of(owner)}-{ordinal}")) is None:
                 yield f"{name_of(owner)}-{ordinal}"
-            elif not node_of(later):  # it has the rest behind it
+            elif not node_of(later):  # also pending, so the later ordinals are counted for that Pod
                 return
 
 
 def _refused(cluster: Cluster, revision: int) -> Iterator[tuple[str, str]]:
-    """The workloads whose Pods admission has refused since a revision, and that still lack some."""
+    """Yield (workload, message) for each FailedCreate Event after ``revision`` whose workload still lacks replicas."""
     for event in cluster.events(reason="FailedCreate"):
         about = event["involvedObject"]
         resource = cluster.apiserver.registry.of(about)

@@ -1,6 +1,6 @@
-"""Follow what a disruption does to Pods, workloads and Services, in time proportional to what changes.
+"""Measure the effect of a disruption on Pods, workloads and Services. The cost is proportional to the number of changes.
 
-``observe/replicas.py`` defines when a Pod serves.
+``observe/replicas.py`` defines when a Pod counts as serving.
 """
 
 from collections import defaultdict
@@ -36,7 +36,7 @@ class Impact:
         reasons: Why, for each pending or degraded workload.
         moved: The Pods that were replaced on a node: ``workload``, ``pod``, ``from``, ``replacement`` and ``to``.
         lost: Pods without a controller, which nothing creates again.
-        lost_data: Pods that went with an emptyDir volume.
+        lost_data: Deleted Pods that had an emptyDir volume.
         node_changes: What a node autoscaler did: ``seconds``, ``action``, ``node``, ``pool``, ``price``, ``reason`` and more.
     """
 
@@ -116,7 +116,7 @@ class Observer:
         (self._ready.add if is_ready else self._ready.discard)(uid)
 
     def gone(self) -> list[Object]:
-        """The Pods that no longer run, as they were."""
+        """Return the Pods that no longer run, in their original state."""
         changed = ((self._before[uid], pod) for uid, pod in self._changed.items() if uid in self._before)
         return [old for old, pod in changed if pod is None or not self._is_alive(pod)]
 

@@ -1,4 +1,4 @@
-"""Run the experiment of a question on a branch of a cluster."""
+"""Run a what-if experiment on a branch of a cluster, so that the cluster stays unchanged."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -22,7 +22,7 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
     """
 
     def prepared(cluster: Cluster) -> Result:
-        cluster.__enter__()  # a closed cluster can be asked too
+        cluster.__enter__()  # also works on a closed cluster
         cluster.callbacks.clear()
         if cluster.autoscaler is not None:
             cluster.autoscaler.adds_nodes, cluster.autoscaler.removes_healthy_nodes = autoscales, False
@@ -39,7 +39,10 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
 
 
 def _stop_endpoint_controllers(cluster: Cluster) -> None:
-    """Answers judge Services by their Pods. Unless the user's code may read endpoints, writing them would only double the cost."""
+    """Stop the endpoint controllers, unless the user's code may read their objects.
+
+    Answers derive a Service's availability from its Pods, so writing endpoints would only double the cost.
+    """
     if cluster.parts.hosts is None and not cluster.supervisor.controllers and not any(any(cluster.objects(each)) for each in WEBHOOKS):
         for worker in cluster.parts.controllers.workers:
             if worker.controller.name in ENDPOINT_CONTROLLERS:

@@ -1,4 +1,4 @@
-"""Why a node must stay, whatever room the others have: both autoscalers' drain rules, and the work and data that a plan must keep."""
+"""Find nodes that a plan must not remove, regardless of free capacity: by both autoscalers' drain rules, or to keep work and data."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -20,9 +20,9 @@ RULES = DrainOptions(skip_nodes_with_system_pods=False, skip_nodes_with_local_st
 
 
 def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
-    """The reason for each such node. ``movable`` has the Pods that a drain of each node would evict."""
+    """Return the reason for each node that must stay. ``movable`` has the Pods that a drain of each node would evict."""
     reasons, view, now_ns = dict(_with_data(cluster)), View(), cluster.kernel.now_ns
-    for budget in cluster.objects(BUDGETS):  # a plan waits for a budget, unless that never allows an eviction
+    for budget in cluster.objects(BUDGETS):  # only a PodDisruptionBudget that never allows an eviction keeps a node
         is_closed = 0 < (value_at(budget, "status.expectedPods") or 0) <= budget["status"].get("desiredHealthy", 0)
         view.set_object(BUDGETS, {**budget, "status": {"disruptionsAllowed": int(not is_closed)}})
     for node in cluster.objects("nodes"):
@@ -36,7 +36,7 @@ def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict
 
 
 def _lost_work(pod: Pod) -> Stay | None:
-    """A plan destroys no work, even where an autoscaler would."""
+    """Check whether evicting a Pod would lose its work. A plan avoids that, even where an autoscaler would not."""
     if pod.annotations.get(DO_NOT_EVICT) == "true":
         return Stay("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_EVICT}: "true"')
     is_released = any(pod.owner) and pod.annotations.get(SAFE_TO_EVICT) == "true"

@@ -14,7 +14,7 @@ from kubesim.whatif.search import Need
 
 
 class Supply(NamedTuple):
-    """A node, and what it has free for the Pods in question beside the Pods of its DaemonSets."""
+    """A node with its free resources. ``daemons`` are its DaemonSet Pods, whose requests are already subtracted."""
 
     node: Object
     free: Counter[str]
@@ -28,11 +28,14 @@ class Supply(NamedTuple):
 
 
 def needs_of(pods: Iterable[Object], options: Sequence[Supply], fixed: Sequence[Supply]) -> list[Need]:
-    """What the chosen ``options`` must supply beside the ``fixed`` nodes: for all Pods, and for those confined to each set of nodes."""
+    """Return the resources that the chosen ``options`` must supply in addition to the ``fixed`` nodes.
+
+    Totals are computed for all Pods, and for each group of Pods that selectors, affinity or taints confine to a subset of nodes.
+    """
     supplies = [*options, *fixed]
     demands: defaultdict[frozenset[int], Counter[str]] = defaultdict(Counter)
     for group in _by_constraints(pods):
-        used = set(map(node_of, group))  # a Pod may stay where it would not be admitted now
+        used = set(map(node_of, group))  # a running Pod may stay on a node that no longer matches it
         usable = frozenset(index for index, each in enumerate(supplies) if name_of(each.node) in used or each.admits(group[0]))
         demands[usable] += demand_of(group)
     needs = []

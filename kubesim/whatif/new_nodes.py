@@ -1,4 +1,4 @@
-"""Add nodes that are like fresh ones of a pool."""
+"""Add new nodes modelled on those of an existing pool."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -31,9 +31,9 @@ def _pool_of(node: Object) -> tuple[str, bool]:
 
 
 def join(cluster: Cluster, orders: Iterable[tuple[NodeTemplate, str, int]], cordoned: bool = False) -> list[str]:
-    """Add nodes by template, start of the name and count, and return their names.
+    """Add nodes and return their names. Each of ``orders`` is (template, name prefix, count).
 
-    They take other Pods only after their DaemonSets' Pods, which could otherwise find no room.
+    DaemonSet Pods are scheduled first, because other Pods could otherwise fill the node.
     """
     taken, planned = set(map(name_of, cluster.objects("nodes"))), dict[str, NodeTemplate]()
     for template, prefix, number in orders:
@@ -45,7 +45,7 @@ def join(cluster: Cluster, orders: Iterable[tuple[NodeTemplate, str, int]], cord
     cluster.add_nodes([{**node, "spec": {**node.get("spec", {}), "unschedulable": True}} for node in nodes])
     for name, template in planned.items():
         for resource, obj in template.companions(cluster.get("Node", name)):
-            cluster.parts.send(create(resource, namespace_of(obj), obj))  # a simulated driver may be first
+            cluster.parts.send(create(resource, namespace_of(obj), obj))  # a simulated driver may have created it already
         for pod in template.static_pods:
             cluster.add_static_pod(name, pod)
     cluster.run_for(JOIN_TIME)

@@ -27,12 +27,16 @@ class Offer(NamedTuple):
 
     @property
     def prefix(self) -> str:
-        """The start of their names."""
+        """The name prefix of the new nodes."""
         return name_prefix(self.pool.name, self.zone, "new")
 
 
 class Outcome(NamedTuple):
-    """The end of a trial, by workload: Pods with a node, Pods without one, why, and one of those. ``used`` is what the placed request."""
+    """The result of a trial.
+
+    By workload, ``placed`` and ``pending`` count Pods, ``reasons`` says why Pods are pending, and ``samples`` has one pending Pod. ``used``
+    is the sum of the placed Pods' requests.
+    """
 
     placed: Counter[str]
     pending: Counter[str]
@@ -42,20 +46,20 @@ class Outcome(NamedTuple):
     shortage: Shortage
 
     def is_as_good_as(self, goal: "Outcome") -> bool:
-        """Whether it places as much, and keeps as much to spare."""
+        """Whether it places at least as many Pods as ``goal``, and keeps at least as much spare capacity."""
         places = self.reasons.keys() <= goal.reasons.keys() and all(self.placed[name] >= goal.placed[name] for name in goal.reasons)
         return places and self.shortage.is_within(goal.shortage)
 
 
 def outcome_of(placed: Sequence[tuple[str, Object]], pending: Sequence[tuple[str, Object, str]], shortage: Shortage) -> Outcome:
-    """The outcome with these Pods, each with its workload; the pending ones also with the reason."""
+    """Build an outcome from (workload, Pod) for the placed Pods and (workload, Pod, reason) for the pending ones."""
     counts = Counter(name for name, _ in placed), Counter(name for name, _, _ in pending)
     reasons, samples = {name: why for name, _, why in pending}, {name: pod for name, pod, _ in pending}
     return Outcome(*counts, reasons, samples, demand_of(pod for _, pod in placed), shortage)
 
 
 def offers_of(cluster: Cluster, pools: Sequence[Pool]) -> list[Offer]:
-    """An offer for each pool and zone, the dearest first."""
+    """An offer for each pool and zone, the most expensive first."""
     templates, pools = NodeTemplates(cluster.objects), sorted(pools, key=lambda pool: -pool.price)
     return [Offer(pool, *each) for pool in pools for each in pool.fresh_nodes(list(filter(pool.has, templates.nodes)), templates).items()]
 
@@ -69,7 +73,7 @@ class Greedy:
         self._offers, self._supplies, self._sizes, self._outcome = offers, supplies, sizes, outcome
 
     def grow(self, counts: Counts) -> Counts:
-        """First place the Pods, then make up the spare capacity."""
+        """Add nodes until the Pods are placed, and then until the spare capacity is reached."""
         for best_step in (self._for_pods, self._for_spare):
             for round_ in count():
                 smallest = 1 << max(round_ - CAREFUL_ROUNDS, 0)
@@ -118,7 +122,7 @@ class Greedy:
         return filled
 
     def _steps(self, counts: Counts, filled: dict[int, int], smallest: int) -> Iterator[Counts]:
-        """Add so many nodes of each offer, and of each pool over all its zones."""
+        """Yield the choices to try next: ``filled[i]`` more nodes of offer ``i``, in its zone or spread over its pool's zones."""
         for index, nodes in filled.items():
             pool = self._offers[index].pool
             siblings = [other for other, offer in enumerate(self._offers) if offer.pool is pool]

@@ -38,12 +38,14 @@ class Scenario(Impact):
 
     @property
     def is_stranding(self) -> bool:
-        """Whether Pods need a replacement that no control plane would be left to make."""
+        """Whether Pods need replacing while the real control plane would be down."""
         return self.stops_control_plane and bool(self.moved or self.degraded)
 
     @property
     def severity(self) -> tuple[float, ...]:
-        """Services that never recover, all interrupted Services, Pods that never recover, broken budgets, and seconds of interruption."""
+        """The sort key: counts of Services that never recover, interrupted Services, Pods that never recover and violated
+        PodDisruptionBudgets, then the seconds of interruption.
+        """
         seconds, pods = list(self.services.values()), sum(self.degraded.values()) + len(self.lost)
         return seconds.count(None), len(seconds), pods, len(self.budgets), sum(filter(None, seconds))
 
@@ -113,7 +115,7 @@ def outage(
     groups, horizon_ns = _groups(cluster, nodes, selector, each), duration_ns("horizon", horizon)
 
     def lose(observer: Observer, name: str, cluster: Cluster) -> Scenario:
-        if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # a lost zone launches nothing
+        if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # no node can launch in a lost zone
             zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
             cloud.sell_out([offering for offering in cloud.offerings if offering.zone in zones])
         stops = stops_control_plane(cluster, groups[name])

@@ -1,4 +1,4 @@
-"""Which nodes to add so that everything runs, or which can go."""
+"""Capacity planning: find the nodes to add so that all Pods run, or the nodes that can be removed."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -210,7 +210,7 @@ class _Planner:
             answer.warnings.append(f"the search stopped at its limit of {self._simulations:,} simulations")
 
     def _check_spare(self) -> None:
-        """Carry the plan out, and name what it leaves of the shortage."""
+        """Carry out the plan, and report the spare capacity that is still missing."""
         cluster, answer = self._cluster, self._answer
         if names := [each["node"] for each in answer.remove]:
             drain_patiently(cluster, names)

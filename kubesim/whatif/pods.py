@@ -1,4 +1,4 @@
-"""What the questions need to know about Pods: their workload, why they wait, and what they leave free."""
+"""Pod helpers for what-if questions: the owning workload, the reason for being pending, and resource totals."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -75,7 +75,7 @@ def demand_of(pods: Iterable[Object]) -> Counter[str]:
 
 
 def free_resources(cluster: Cluster, pods: Iterable[Object]) -> dict[str, Counter[str]]:
-    """What each node has left beside these Pods."""
+    """Return each node's allocatable resources minus the requests of these Pods."""
     placed: dict[str, list[Object]] = {}
     for pod in pods:
         if not is_terminal(pod):

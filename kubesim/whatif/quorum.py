@@ -1,4 +1,4 @@
-"""Whether the real control plane outlives the loss of nodes. The simulated one always does."""
+"""Check whether the real control plane would survive the loss of nodes. The simulated one always does."""
 
 from collections.abc import Collection
 
@@ -12,7 +12,7 @@ ETCD_ROLE = "node-role.kubernetes.io/etcd"
 
 
 def stops_control_plane(cluster: Cluster, lost: Collection[str]) -> bool:
-    """Whether etcd loses its quorum, or the last control plane node goes. Members of etcd have its role, or its static Pod."""
+    """Whether etcd loses its quorum, or the last control plane node is lost. etcd members are found by role or static Pod."""
     nodes = [node for node in cluster.objects("nodes") if is_control_plane(node)]
     masters = set(map(name_of, nodes))
     if masters.isdisjoint(lost):

@@ -1,7 +1,7 @@
-"""Find cheap node counts that pass a test: first a prediction, then a simulation.
+"""Search for the cheapest node counts that pass a test, which is either a prediction or a simulation.
 
-Adding and removing nodes are one problem: choose a count for each option (a kind of new node, or an existing node to keep) at the least
-price. Resource totals rule out most choices and give the lower bound; only the test accepts one.
+Adding and removing nodes are the same problem: choose a count for each option (a type of new node, or an existing node to keep) at the
+lowest price. Resource totals rule out most choices and give a lower bound, but only the test can accept a choice.
 """
 
 from collections import Counter
@@ -16,9 +16,9 @@ from kubesim.workload.pools import Pool
 
 VISITS_MAX = 50_000
 EXCHANGES_MAX = 2000
-OPTIONS_MAX = 40  # with more, there are so many choices that few are visited
+OPTIONS_MAX = 40  # above this, enumeration rarely finishes, so it gives up sooner
 FORECAST_PODS = 20_000  # placements that a search may spend on predictions
-LOSS_PODS = 50  # a loss costs about as much as so many placements
+LOSS_PODS = 50  # predicting one node or zone failure costs about this many placements
 FORECASTS = range(6, 401)
 EPSILON = 1e-9
 Counts = tuple[int, ...]
@@ -32,15 +32,15 @@ class Need(NamedTuple):
 
 
 def forecast_budget(pod_count: int, loss_count: int) -> int:
-    """How many predictions a search may make of so many Pods, each with so many losses of nodes."""
+    """Return how many predictions a search may make, if each places ``pod_count`` Pods and tests ``loss_count`` failures."""
     work = pod_count + (pod_count + LOSS_PODS * loss_count if loss_count else 0)
     return min(max(FORECAST_PODS // max(work, 1), FORECASTS[0]), FORECASTS[-1])
 
 
 class Search:
-    """Improves ``best``, which works, with at most ``budget`` calls of ``works``.
+    """Starts from a choice that passes ``works`` and looks for a cheaper one, with at most ``budget`` calls. The result is ``best``.
 
-    Option ``i`` is of ``pools[i]`` and can be chosen ``limits[i]`` times. Pools have ``fixed`` nodes beside the chosen ones.
+    Option ``i`` belongs to ``pools[i]`` and can be chosen up to ``limits[i]`` times. ``fixed`` counts each pool's other nodes.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class Search:
         return float(self._prices @ counts)
 
     def run(self, start: Counts) -> None:
-        """Drop nodes in the order of the options, then try the cheaper choices if they are few, or else exchanges."""
+        """Drop nodes in option order. Then test all cheaper choices if there are few, or else swap nodes for cheaper ones."""
         self.best = start
         self._prune()
         cheaper = self._cheaper()
@@ -116,14 +116,14 @@ class Search:
                 units = [index for index in units if index != units[0]]
 
     def _exchanges(self) -> Iterator[Counts]:
-        """Choices with one node replaced by as many of another option as cost less."""
+        """Yield choices in which one node is replaced by as many cheaper nodes as together still cost less."""
         for out in (index for index, count in enumerate(self.best) if count and self.calls_left > 0):
             for into in np.flatnonzero(self._prices < self._prices[out] - EPSILON).tolist():
                 if more := min(int((self._prices[out] - EPSILON) // self._prices[into]), self._limits[into] - self.best[into]):
                     yield tuple(count - (index == out) + more * (index == into) for index, count in enumerate(self.best))
 
     def _try_in_order(self, choices: list[Counts]) -> bool:
-        """Take the first of these that works, if the budget covers all; return whether it does."""
+        """Accept the cheapest choice that works. Return False, without testing any, if the budget does not cover them all."""
         choices = sorted((each for each in choices if self.cost(each) < self.cost(self.best) - EPSILON), key=self.cost)
         if len(choices) > self.calls_left:
             return False
@@ -132,8 +132,8 @@ class Search:
 
     def _cheaper(self) -> list[Counts] | None:
         """All cheaper choices that supply enough, the most even first; None if there are too many to list."""
-        most = np.cumsum((self._shares * self._limits)[:, ::-1], axis=1)[:, ::-1]  # that the options from each one on can supply
-        rate = np.maximum.accumulate((self._shares / self._prices)[:, ::-1], axis=1)[:, ::-1]  # and at best for a unit of money
+        most = np.cumsum((self._shares * self._limits)[:, ::-1], axis=1)[:, ::-1]  # [need, i]: the most that options i.. supply
+        rate = np.maximum.accumulate((self._shares / self._prices)[:, ::-1], axis=1)[:, ::-1]  # their best supply per price
         found: list[Counts] = []
         stack: list[tuple[Counts, float, np.ndarray]] = [((), self.cost(self.best) - EPSILON, np.full(len(self._shares), 1 - EPSILON))]
         visits = 0
@@ -149,7 +149,7 @@ class Search:
         return None if stack else sorted(found, key=lambda counts: (sum(count * count for count in counts), counts))
 
     def _relaxed_bound(self) -> float:
-        """The price of the dearest need, met alone with fractions of nodes."""
+        """Return a lower bound on the cost: meet each need separately with fractional nodes, and take the highest price."""
         costs = [0.0]
         for shares in self._shares:
             cost, lacking = 0.0, 1.0
@@ -157,6 +157,6 @@ class Search:
                 count = min(self._limits[index], lacking / shares[index])
                 cost, lacking = cost + count * self._prices[index], lacking - count * shares[index]
             costs.append(float(cost))
-        if len(set(self._prices)) == 1:  # only whole nodes can be had
+        if len(set(self._prices)) == 1:  # with a single price, round up to whole nodes
             return float(np.ceil(max(costs) / self._prices[0] - EPSILON) * self._prices[0])
         return max(costs)

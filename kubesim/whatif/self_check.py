@@ -1,4 +1,4 @@
-"""Test the model against the cluster: the scheduler's filters must let each running Pod onto the node where it runs."""
+"""Check the model against the dump: the scheduler's filters must accept each running Pod on its current node."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -32,7 +32,10 @@ def unexplained(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
 
 
 def _rejection(engine: SchedulingEngine, pod: Object) -> str:
-    """The Pod is pinned to its node, so that one row is filtered, and the skew that later Pods have caused does not count."""
+    """Return why the filters reject a Pod on its own node, or "".
+
+    The Pod is pinned there by node affinity, so only that node is filtered, and topology skew caused by later Pods does not count.
+    """
     known, node = engine.cache.get(uid_of(pod)), node_of(pod)
     if known is None:
         return ""

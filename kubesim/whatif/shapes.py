@@ -1,4 +1,4 @@
-"""The manifests of a question, and the Pods that they ask for."""
+"""Read the manifests of a what-if question, and derive the Pods that they would create."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -62,7 +62,7 @@ def _type_of(item: Item) -> tuple[str, str]:
 
 
 def _declared(item: Item) -> Item:
-    """An exported object without its identity and its node."""
+    """Return an exported object without its server-assigned identity and its node."""
     obj = without(item.object, "spec", ("nodeName",)) if "uid" in item.object["metadata"] else item.object
     return item.with_object(without(obj, "metadata", {*SERVER_FIELDS, "ownerReferences"}))
 

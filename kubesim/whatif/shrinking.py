@@ -1,4 +1,4 @@
-"""Which nodes can go. The scheduling engine proposes them; in a simulation they are drained together and removed."""
+"""Find the nodes to remove. A ``Forecast`` proposes them; a simulation verifies the choice by draining and deleting them together."""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
@@ -25,14 +25,14 @@ NEEDED_AS_SPARE = "it is part of the spare capacity"
 
 
 class Failure(NamedTuple):
-    """The nodes whose removal did harm in a simulation, and how. If room was short, keeping a few of them may be enough."""
+    """A failed removal, with the reason by node. With ``lacks_room``, keeping only some of these nodes may be enough."""
 
     reasons: dict[str, str]
     lacks_room: bool
 
 
 class Shrinkage:
-    """The search for nodes to remove. ``candidates`` has the pool of each node that may go, the dearest for its load first."""
+    """The search for nodes to remove. ``candidates`` maps each removable node to its pool, lowest CPU requests per price first."""
 
     def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: Spare, trials: Trials) -> None:
         self._cluster, self._pools, self._spare, self._trials = cluster, pools, spare, trials
@@ -49,7 +49,7 @@ class Shrinkage:
         self._failed: dict[str, str] = {}
 
     def _in_turns(self, members: list[tuple[str, Pool]]) -> list[tuple[str, Pool]]:
-        """To survive the loss of a zone, the largest zone gives up nodes first."""
+        """With ``survive="zone"``, reorder the nodes so that the currently largest zone always loses the next one."""
         if self._spare.survive != "zone":
             return members
         left, rank = Counter(map(zone_of, self._nodes.values())), {}
@@ -83,7 +83,7 @@ class Shrinkage:
     # Prediction
 
     def _drain(self, names: Collection[str]) -> list[str]:
-        """Drain nodes in the forecast; return those that could be emptied. The others stay, and take Pods again."""
+        """Drain nodes in the forecast; return those that could be emptied. The others are uncordoned again."""
         forecast, emptied = self._forecast, []
         for name in names:
             forecast.cordon(name)
@@ -100,7 +100,10 @@ class Shrinkage:
             return len(self._drain(names)) == len(names) and self._spare.predicted(self._forecast).is_within(self._predicted_shortage)
 
     def _sweep(self, search: Search) -> list[str]:
-        """Take out all that resource totals allow, give back what cannot be emptied, and offer the rest their turn."""
+        """Return a first set of nodes to remove.
+
+        Each sweep removes as many untried nodes as resource totals allow, and then restores those that cannot be drained.
+        """
         best: list[str] = []
         tried: set[str] = set()
         for _ in range(SWEEPS):
@@ -122,7 +125,7 @@ class Shrinkage:
             names = emptied
 
     def _with_spare(self, names: list[str]) -> list[str]:
-        """The longest start of a list that leaves the spare capacity, by bisection."""
+        """Return the longest prefix of ``names`` whose removal keeps the spare capacity, found by bisection."""
         low, high = 0 if self._spare != Spare() else len(names), len(names)
         while low < high:
             middle = (low + high + 1) // 2
@@ -132,7 +135,7 @@ class Shrinkage:
     # Simulation
 
     def _verified(self, names: list[str]) -> list[str]:
-        """Give back nodes until a simulation accepts the rest."""
+        """Shorten the list of nodes to remove until a simulation succeeds."""
         for attempt in count():
             if not names or (failure := self._simulate(names)) is None:
                 break
@@ -164,7 +167,7 @@ class Shrinkage:
         return self._loss(names, {name for name, seconds in impact.services.items() if seconds is None})
 
     def _loss(self, names: list[str], ended: set[str]) -> Failure | None:
-        """What is lost although all evicted Pods run again."""
+        """Check for harm that remains after all evicted Pods run again: preempted work, lost endpoints or lost spare capacity."""
         gone, removed = self._observer.gone(), set(names)
         if victims := [key_of(pod) for pod in gone if node_of(pod) not in removed and not is_replaceable(pod)]:
             return Failure(dict.fromkeys(names, f"Pod {victims[0]} would be preempted"), True)

@@ -17,19 +17,22 @@ from kubesim.whatif.impact import Observer
 from kubesim.whatif.isolation import settle
 from kubesim.whatif.pods import workload_of
 
-LOSSES_MAX = 6  # that are simulated, the hardest first; the others are predicted
-UNITS = {CPU: 1000, MEMORY: 4 << 30}  # weigh a lack of headroom against one Pod without room
+LOSSES_MAX = 6  # node or zone failures to simulate, the hardest first; the others are predicted
+UNITS = {CPU: 1000, MEMORY: 4 << 30}  # missing this much headroom weighs as much as one unschedulable Pod
 EPSILON = 1e-9
 
 
 class Shortage(NamedTuple):
-    """What is missing of the spare capacity: headroom in CPUs or 4 GiB, and the Pods without room, summed over all losses."""
+    """Missing spare capacity.
+
+    ``headroom`` is in units of 1 CPU or 4 GiB. ``pods`` counts unschedulable Pods, summed over all node or zone failures.
+    """
 
     headroom: float = 0
     pods: int = 0
 
     def is_within(self, other: "Shortage") -> bool:
-        """Whether no more is missing than in another."""
+        """Whether this shortage is no larger than ``other`` in both measures."""
         return self.headroom <= other.headroom + EPSILON and self.pods <= other.pods
 
 
@@ -57,7 +60,7 @@ class Spare:
         return Shortage(sum(lack for lack, _ in self._lacks(forecast).values()), sum(counts.values()))
 
     def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
-        """What a cluster lacks for want of room, and the workloads that no room would save, each with the reason."""
+        """Return the reasons for what lacks capacity, and for the workloads that more capacity would not help."""
         forecast, tied = Forecast(cluster), dict[str, str]()
         lacking = {name: text for name, (_, text) in self._lacks(forecast).items()}
         for name, nodes in self.losses(forecast).items():
@@ -68,14 +71,14 @@ class Spare:
         return lacking, tied
 
     def losses(self, forecast: Forecast) -> dict[str, list[str]]:
-        """The nodes of each loss to survive, by its name."""
+        """Return the nodes of each failure to survive, by node or zone name."""
         groups = defaultdict(list)
         for name, node in forecast.nodes.items() if self.survive else ():
             groups[name if self.survive == "node" else zone_of(node)].append(name)
         return {name: nodes for name, nodes in groups.items() if name}
 
     def _lacks(self, forecast: Forecast) -> dict[str, tuple[float, str]]:
-        """Nodes with other taints serve other Pods, so each set of taints has its own headroom."""
+        """Return the missing headroom by resource and set of taints. Differently tainted nodes serve different Pods."""
         groups, lacks = defaultdict(list), {}
         for name, node in forecast.nodes.items() if self.headroom else ():
             taints = ", ".join(sorted(each["key"] for each in lasting_taints(node) if each["effect"] != "PreferNoSchedule"))
@@ -118,7 +121,7 @@ def _stranded(forecast: Forecast, nodes: list[str]) -> Stuck:
 
 
 def _is_tied(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
-    """Whether a Pod would fit nowhere else even if it asked for nothing."""
+    """Whether a Pod would fit on no other node even without resource requests."""
     spec = {key: value for key, value in pod["spec"].items() if key not in ("initContainers", "resources", "overhead")}
     with forecast.trial():
         forecast.remove_nodes(nodes)
@@ -126,7 +129,7 @@ def _is_tied(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
 
 
 def _pending_without(cluster: Cluster, nodes: list[str]) -> int:
-    """The cloud deletes the lost nodes, which frees their volumes and the names of their Pods."""
+    """Delete nodes, as a cloud provider would, and count the Pods left pending. Deletion frees volumes and Pod names."""
     observer = Observer(cluster)
     for name in nodes:
         cluster.remove_node(name)
