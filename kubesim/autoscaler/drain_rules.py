@@ -12,7 +12,7 @@ from kubesim.api.meta import annotations_of
 from kubesim.autoscaler.options import DrainOptions
 from kubesim.autoscaler.records import CA_PREFIX, DO_NOT_DISRUPT, SAFE_TO_EVICT, SCALE_DOWN_DISABLED, Node, Pod
 from kubesim.autoscaler.view import View
-from kubesim.kernel.time import SECOND, format_duration, parse_duration, parse_time
+from kubesim.kernel.time import SECOND, format_duration, parse_go_duration, parse_time
 from kubesim.kubelet.admission import tolerates
 from kubesim.types import Object
 
@@ -128,7 +128,7 @@ def do_not_disrupt(pod: Pod, now_ns: int) -> Stay | None:
         return None
     stay = Stay("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_DISRUPT}: "{value}"', setting=DO_NOT_DISRUPT)
     try:
-        span_ns = parse_duration(value)
+        span_ns = parse_go_duration(value)
     except ValueError:
         return stay if value == "true" else None
     started = (pod.obj.get("status") or {}).get("startTime")

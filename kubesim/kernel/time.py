@@ -81,6 +81,13 @@ def parse_duration(text: str) -> int:
     return sign * total
 
 
+def parse_go_duration(text: str) -> int:
+    """As ``parse_duration``, for a text that a Go program reads: Go has no unit for days."""
+    if "d" in text:
+        raise ValueError(f"duration {text!r} is not understood; expected units of at most hours, for example 24h")
+    return parse_duration(text)
+
+
 def read_duration(value: Any, unit_ns: int = SECOND) -> int:
     """Read a duration that a user gave: a string such as ``"1m30s"``, a number of seconds (also as a string), or a ``timedelta``.
 

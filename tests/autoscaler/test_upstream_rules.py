@@ -9,7 +9,7 @@ from kubesim import Cluster
 from kubesim.api.meta import labels_of
 from kubesim.cli.main import main
 from tests.autoscaler.objects import BOTH, CA, KARPENTER, ZONE, changes, node_pool, pending, pool, requirement, run, spread, warnings
-from tests.snapshot.objects import budget, deployment
+from tests.snapshot.objects import budget, daemon_set, deployment
 
 BALANCE = {"balance-similar-node-groups": True}
 AWS_TYPES = [pool("m6i.xlarge", 4, 1), pool("m6g.xlarge", 4, 2)]
@@ -34,12 +34,12 @@ def test_a_tied_node_goes_to_the_group_that_was_smaller_at_first():
     assert launched(run(CA, pools, deployment("web", 5, cpu="2"), options=options)) == ["a", "a"]
 
 
-@pytest.mark.parametrize(("delay", "flag", "seconds"), [("5m", "0s", 300), ("1m", "3m", 180), ("soon", "0s", 2)])
+@pytest.mark.parametrize(("delay", "flag", "seconds"), [("5m", "0s", 300), ("1m", "3m", 180), ("soon", "0s", 2), ("1d", "0s", 2)])
 def test_a_pods_annotation_lengthens_the_delay_of_its_scale_up(delay, flag, seconds):
     web = deployment("web", 1, annotations={"cluster-autoscaler.kubernetes.io/pod-scale-up-delay": delay})
     cluster = run(CA, [pool("general", 2)], web, options={"new-pod-scale-up-delay": flag})
     assert seconds - 1 <= (changes(cluster, "launched")[0].time_ns - cluster.start_ns) / 1e9 <= seconds + 11
-    assert ("is no duration" in warnings(cluster)) == (delay == "soon")
+    assert ("is no duration" in warnings(cluster)) == (delay in ("soon", "1d"))
 
 
 @pytest.mark.parametrize(
@@ -125,6 +125,15 @@ def test_a_provision_time_that_is_too_long_is_named():
 def test_a_node_pool_reads_an_old_label_as_the_current_one():
     arm = node_pool(requirements=[requirement("beta.kubernetes.io/arch", "In", "arm64")])
     assert launched(run(KARPENTER, AWS_TYPES, arm, deployment("web", 1))) == ["m6g.xlarge"]
+
+
+@pytest.mark.parametrize(("value", "expected"), [("168h", ["large"]), ("7d", ["large", "small"])])
+def test_do_not_disrupt_in_days_protects_nothing(value, expected):
+    web = deployment("web", 4, cpu="2", annotations={"karpenter.sh/do-not-disrupt": value})
+    cluster = Cluster(autoscaler=KARPENTER, pools=[pool("small", 2), pool("large", 8)])
+    cluster.apply(web)
+    cluster.run_for("5m").scale("Deployment", "web", 1)
+    assert launched(cluster.run_for("20m")) == expected
 
 
 # ---- both

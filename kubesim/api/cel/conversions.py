@@ -24,7 +24,7 @@ from kubesim.api.cel.values import (
     ranged,
     type_of,
 )
-from kubesim.kernel.time import format_time, parse_duration, parse_time
+from kubesim.kernel.time import format_time, parse_go_duration, parse_time
 
 
 @function("int")
@@ -131,6 +131,5 @@ def _duration(value: Any) -> Duration:
     if isinstance(value, Duration):
         return value
     with suppress(ValueError):
-        if isinstance(value, int) or "d" not in value:  # Go has no days
-            return Duration(value if isinstance(value, int) else parse_duration(value))
+        return Duration(value if isinstance(value, int) else parse_go_duration(value))
     raise CelError("type conversion error from 'string' to 'google.protobuf.Duration'")

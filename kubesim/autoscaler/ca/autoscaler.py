@@ -22,7 +22,7 @@ from kubesim.autoscaler.options import CLUSTER_AUTOSCALER, CaOptions
 from kubesim.autoscaler.records import CA_PREFIX, UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial, summed
 from kubesim.autoscaler.view import View
-from kubesim.kernel.time import SECOND, format_duration, parse_duration
+from kubesim.kernel.time import SECOND, format_duration, parse_go_duration
 from kubesim.snapshot.model import some
 
 POD_AGE_NS_MIN, GPU_POD_AGE_NS_MIN = 2 * SECOND, 30 * SECOND
@@ -97,9 +97,9 @@ class ClusterAutoscaler(Autoscaler):
         delay_ns = self.options.new_pod_scale_up_delay_ns
         if (text := pod.annotations.get(SCALE_UP_DELAY)) is not None:
             try:
-                delay_ns = max(delay_ns, parse_duration(text))
+                delay_ns = max(delay_ns, parse_go_duration(text))
             except ValueError:
-                self.warn(f"{SCALE_UP_DELAY} is {text!r}, which is no duration, so it is ignored")
+                self.warn(f"{SCALE_UP_DELAY} is {text!r}, which is no duration such as 90s or 24h, so it is ignored")
         return pod.created_ns + delay_ns + bool(delay_ns)
 
     def _old_enough(self, pods: list[Pod]) -> list[Pod]:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
-from kubesim.kernel.time import parse_duration
+from kubesim.kernel.time import parse_go_duration
 
 _MONTHS = {
     "jan": 1,
@@ -73,9 +73,8 @@ def parse(text: str) -> Schedule:
 
 
 def _duration_ns(text: str) -> int:
-    if "d" not in text:  # Go has no unit for days
-        with suppress(ValueError):
-            return parse_duration(text)
+    with suppress(ValueError):
+        return parse_go_duration(text)
     raise ValueError(f'failed to parse duration @every {text}: time: invalid duration "{text}"')
 
 
