@@ -136,6 +136,14 @@ def test_do_not_disrupt_in_days_protects_nothing(value, expected):
     assert launched(cluster.run_for("20m")) == expected
 
 
+@pytest.mark.parametrize("key", ["karpenter.sh/registered", "karpenter.sh/initialized"])
+def test_a_daemon_set_that_selects_karpenters_own_label_runs_and_takes_room(key):
+    agent = daemon_set("agent", cpu="2", nodeSelector={key: "true"})
+    cluster = run(KARPENTER, [pool("small", 2), pool("large", 4)], agent, deployment("web", 1, cpu="1"))
+    assert launched(cluster) == ["large"]
+    assert [each["spec"]["nodeName"] for each in cluster.list("Pod")] == ["large-00001"] * 2
+
+
 # ---- both
 
 

@@ -18,7 +18,7 @@ from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import amount_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
 from kubesim.autoscaler.daemons import WithDaemons
-from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_COUNT, NODE_POOL_LABEL, NodePool, taints_of
+from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, LIFECYCLE_LABELS, NODE_COUNT, NODE_POOL_LABEL, NodePool, taints_of
 from kubesim.autoscaler.karpenter.requirements import OLD_KEYS, Requirements, of_labels
 from kubesim.autoscaler.options import REGISTRATION_NS_MAX
 from kubesim.autoscaler.records import PROBE, Pod
@@ -201,8 +201,8 @@ def select(
 
 
 def _node_of(pool: NodePool, bare: Object, labels: Mapping[str, str]) -> Object:
-    """The node as it registers, with the old keys that the cloud sets too."""
-    registered = registered_labels(labels) | {old: labels[key] for key, old in OLD_KEYS.items() if key in labels}
+    """The node as it registers, with Karpenter's own labels and the old keys that the cloud sets too."""
+    registered = registered_labels(labels) | LIFECYCLE_LABELS | {old: labels[key] for key, old in OLD_KEYS.items() if key in labels}
     metadata = {"labels": registered, "annotations": {**pool.annotations, **annotations_of(bare)}}
     return {**bare, "metadata": metadata, "spec": {"taints": [*bare["spec"]["taints"], *pool.taints]}}
 

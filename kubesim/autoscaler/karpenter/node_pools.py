@@ -22,6 +22,7 @@ from kubesim.types import Object
 NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
 NODE_COUNT = "nodes"  # in the limits, beside the resources
 INITIALIZED = "karpenter.sh/initialized"
+LIFECYCLE_LABELS = {"karpenter.sh/registered": "true", INITIALIZED: "true"}  # of each node that Karpenter has launched
 EMPTY, UNDERUTILIZED = "Empty", "Underutilized"
 WHEN_EMPTY, WHEN_UNDERUTILIZED, BALANCED = "WhenEmpty", "WhenEmptyOrUnderutilized", "Balanced"
 
