@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from kubesim._core.autoscaler.ledger import Follower
 from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
-from kubesim.autoscaler.checks import is_too_large, useless
+from kubesim.autoscaler.checks import is_too_large, useless_warnings
 from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.drain_rules import Reason, Stay
 from kubesim.autoscaler.environment import Environment
@@ -145,9 +145,8 @@ class Autoscaler(Follower, ABC):
         """Warn of pools that can never hold a Pod, and of the first Pod that is too large for every pool."""
         if self._checked_version != self.view.daemons.version:
             self._checked_version = self.view.daemons.version
-            for offering in self.cloud.offerings:
-                if reason := useless(self.view, offering.template):
-                    self.warn(f"{offering.pool.name} can never hold a Pod: {reason}", "pools")
+            for message in useless_warnings(self.view, self.cloud):
+                self.warn(message, "pools")
         for pod in () if self._has_told_too_large else unhelped:
             is_new, pod.is_checked = not pod.is_checked, True
             if is_new and is_too_large(self.view, self.cloud, pod):

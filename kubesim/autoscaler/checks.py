@@ -44,7 +44,16 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
             yield f"{pool.name} can never grow: its provision_time exceeds max-node-provision-time ({limit})"
 
 
-def useless(view: View, template: NodeTemplate) -> str:
+def useless_warnings(view: View, cloud: Cloud) -> Iterator[str]:
+    """The pools whose fresh nodes have no room for any Pod; or a pool's offerings, if others of them have room."""
+    reasons = {offering: _why_useless(view, offering.template) for offering in cloud.offerings}
+    useful = {offering.pool.name for offering, reason in reasons.items() if not reason}
+    for offering, reason in reasons.items():
+        if reason:
+            yield f"{offering if offering.pool.name in useful else offering.pool.name} can never hold a Pod: {reason}"
+
+
+def _why_useless(view: View, template: NodeTemplate) -> str:
     """Why a fresh node has no room for any Pod; "" if it has."""
     allocatable, free = node_amounts(template.node["status"]["allocatable"]), view.daemons.free_on(template)
     for name in ("cpu", "memory", "pods"):

@@ -120,11 +120,10 @@ def _answer(summary: Object) -> str:
 
 def changes_section(changes: Iterable[Object], heading: str = "Nodes launched and removed") -> Section:
     """The table of changes, as ``as_dict`` gives them."""
-    changes = list(changes)
-    last, words = max((each["seconds"] for each in changes), default=0), {LAUNCHED: "launched", REMOVED: "removed", FAILED: "no launch in"}
+    words = {LAUNCHED: "launched", REMOVED: "removed", FAILED: "no launch in"}
     rows = [
         (
-            duration(each["seconds"], like=last),
+            duration(each["seconds"]),
             f"{words[each['action']]} {each['node'] or each['pool']}",
             number(each["price"]),
             each["reason"],

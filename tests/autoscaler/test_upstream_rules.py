@@ -79,6 +79,27 @@ def test_a_scale_up_names_the_expander_and_what_speaks_against_the_other_groups(
     assert answer["setting"] == "scale-down-utilization-threshold"
 
 
+@pytest.mark.parametrize(
+    ("fields", "options", "count", "words"),
+    [
+        ({"max": 3}, {}, 3, "needs 3 nodes for 3 Pods; the max of general allows no more, which leaves 2 Pods"),
+        ({}, {"max-nodes-total": 4}, 4, "needs 4 nodes for 4 Pods; max-nodes-total allows no more, which leaves 1 Pod"),
+        ({}, {"cores-total": "0:7"}, 3, "needs 5 nodes for 5 Pods; cores-total allows only 3"),
+        ({"max": 5}, {"cores-total": "0:10"}, 5, "needs 5 nodes for 5 Pods"),
+    ],
+)
+def test_the_limit_that_cuts_a_scale_up_is_named(fields, options, count, words):
+    cluster = run(CA, [pool("general", 2, **fields)], deployment("web", 5, cpu="2"), options=options)
+    assert [change.choice for change in changes(cluster, "launched")] == [f"group general {words}"] * count
+
+
+def test_a_daemon_set_that_fills_the_nodes_of_one_zone_is_blamed_only_there():
+    agent = daemon_set("agent", cpu="2", nodeSelector={ZONE: "a"})
+    cluster = run(CA, [pool("general", 2, zones=["a", "b"])], agent, deployment("web", 1))
+    assert not pending(cluster)
+    assert warnings(cluster) == "pools: general in a can never hold a Pod: its DaemonSets take all of its cpu"
+
+
 # ---- Karpenter
 
 
@@ -142,6 +163,28 @@ def test_a_daemon_set_that_selects_karpenters_own_label_runs_and_takes_room(key)
     cluster = run(KARPENTER, [pool("small", 2), pool("large", 4)], agent, deployment("web", 1, cpu="1"))
     assert launched(cluster) == ["large"]
     assert [each["spec"]["nodeName"] for each in cluster.list("Pod")] == ["large-00001"] * 2
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"limits": {"cpu": 1}}, "all available instance types exceed its limits"),
+        ({"template": {"taints": [{"key": "team", "effect": "PreferNoSchedule"}]}}, "its PreferNoSchedule taint is tolerated only"),
+        ({"template": {"taints": [{"key": "team", "effect": "NoSchedule"}]}}, "had untolerated taint"),
+    ],
+)
+def test_a_launch_says_why_a_heavier_node_pool_was_passed_over(fields, reason):
+    cluster = run(KARPENTER, [pool("general", 2)], node_pool("first", weight=9, **fields), node_pool("second"), deployment("web", 1))
+    assert reason in changes(cluster, "launched")[0].choice.partition("NodePool first comes first")[2]
+
+
+@pytest.mark.parametrize(("cpu", "is_blamed"), [("1500m", True), ("3", False)])
+def test_a_daemon_set_of_another_zone_is_named_if_it_makes_the_node_larger(cpu, is_blamed):
+    pools = [pool("small", 2, zones=["a", "b"]), pool("large", 4, zones=["a", "b"])]
+    agent, web = daemon_set("agent", cpu="1", nodeSelector={ZONE: "a"}), deployment("web", 1, cpu=cpu, nodeSelector={ZONE: "b"})
+    (launch,) = changes(run(KARPENTER, pools, agent, web), "launched")
+    assert launch.pool == "large"
+    assert ("small in b costs 0.1, but is ruled out by the room kept for DaemonSet default/agent" in launch.choice) == is_blamed
 
 
 # ---- both

@@ -5,7 +5,7 @@ Upstream: core/podlistprocessor, core/scaleup/orchestrator.
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 
 import numpy as np
 
@@ -23,6 +23,7 @@ from kubesim.report.units import counted
 from kubesim.snapshot.model import some
 
 AT_MAX, IN_BACKOFF, UNHEALTHY = "max node group size reached", "in backoff after failed scale-up", "not ready for scale-up"
+TOTAL_FLAGS = {"cpu": "cores-total", "memory": "memory-total"}
 
 
 def unhelped_pods(trial: Trial, draws: Callable[[], Stream]) -> tuple[list[Pod], dict[Pod, int]]:
@@ -80,6 +81,7 @@ class ScaleUp:
         self._left = {name: high - total_capacity(view.nodes.values(), name) for name, (_, high) in resource_limits(options).items()}
         self._nodes_left = options.max_nodes_total - len(view.nodes) if options.max_nodes_total else UNLIMITED
         self._fitting: dict[Group, set[Pod]] = {}  # for each group that can grow, a Pod of each equivalence group that fits
+        self._pod_counts: dict[Group, int] = {}  # all Pods of those equivalence groups
 
     def obstacle(self, group: Group) -> str:
         """Why a group cannot grow, in upstream's words; "" if it can."""
@@ -103,14 +105,35 @@ class ScaleUp:
         alike = equivalence_groups(self._view, pods)
         fits = {group: fitting(trial, alike, group.offering.template) for group in self._groups if not self.obstacle(group)}
         self._fitting = {group: {pods[0] for pods in own} for group, own in fits.items()}
+        self._pod_counts = {group: sum(map(len, own)) for group, own in fits.items()}
         options = []
         for group, own in fits.items():
             balances = own and self._options.balance_similar_node_groups
             similar = [other for other in fits if other is not group and not self._apart(group, other)] if balances else []
-            count_max = min(self._pool_room([group, *similar]), self._nodes_left, self._options.max_nodes_per_scaleup or UNLIMITED)
+            count_max = min(self._estimate_limits([group, *similar]).values())
             if own and (packing := pack(trial, own, group.offering.template, count_max, stream)).pods:
                 options.append(Option(group, *packing, similar))
         return options
+
+    def _estimate_limits(self, groups: Sequence[Group]) -> dict[str, int]:
+        """The most nodes of an estimate for these groups, by the setting that says so."""
+        return {
+            f"the max of {some(list(dict.fromkeys(each.offering.pool.name for each in groups)))}": self._pool_room(groups),
+            "max-nodes-total": self._nodes_left,
+            "max-nodes-per-scaleup": self._options.max_nodes_per_scaleup or UNLIMITED,
+        }
+
+    def _cuts(self, option: Option) -> list[str]:
+        """The limit that gives an option fewer nodes than its Pods need, if one does. Resource limits apply after the estimate."""
+        capacity = capacity_of(option.group.offering.template.node)
+        totals = {TOTAL_FLAGS[name]: left // capacity[name] for name, left in self._left.items() if capacity.get(name)}
+        limits = self._estimate_limits([option.group, *option.similar]) | totals
+        setting, count_max = min(limits.items(), key=itemgetter(1))
+        if count_max < option.node_count:
+            return [f"{setting} allows only {count_max:,}"]
+        if count_max == option.node_count and (left_count := self._pod_counts[option.group] - len(option.pods)):
+            return [f"{setting} allows no more, which leaves {counted(left_count, 'Pod')}"]
+        return []
 
     def _apart(self, group: Group, other: Group) -> str:
         """Why a group does not share its scale-up with another that can grow; "" if it does."""
@@ -135,7 +158,7 @@ class ScaleUp:
                 continue
             others.setdefault(verdict, []).append(group.name)
         need = f"group {best.group.name} needs {counted(best.node_count, 'node')} for {counted(len(best.pods), 'Pod')}"
-        return "; ".join([need, *steps, *(f"{before}{some(names)}{after}" for (before, after), names in others.items())])
+        return "; ".join([need, *self._cuts(best), *steps, *(f"{before}{some(names)}{after}" for (before, after), names in others.items())])
 
     def deal(self, option: Option, stream: Stream) -> Counter[Group]:
         """The new nodes by group: cut to the limits, and given one by one to the smallest of the similar groups.

@@ -3,7 +3,7 @@
 Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import partial
 
 from kubesim.api.meta import name_of
@@ -17,7 +17,7 @@ from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.disruption import NOMINATION_NS, Disruption
 from kubesim.autoscaler.karpenter.node_pools import read_node_pool
-from kubesim.autoscaler.karpenter.reasons import stall, why_chosen, why_failed
+from kubesim.autoscaler.karpenter.reasons import stall, why_chosen, why_failed, why_passed_over
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.options import KARPENTER, REGISTRATION_NS_MAX, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, Node, Pod
@@ -125,9 +125,10 @@ class Karpenter(Autoscaler):
         with Trial(self.view) as trial:
             batch = self._solve(trial)
             self._report_failures(batch)
+            passed_over = {claim: why_passed_over(batch, claim) for claim in batch.claims}
         chosen = {pod: self.view.at[row] for pod, row in batch.placed.items()}
         for claim in batch.claims:
-            if node := self.launch(claim, f"for {pods_text(claim.pods)}"):
+            if node := self.launch(claim, f"for {pods_text(claim.pods)}", passed_over[claim]):
                 chosen.update(dict.fromkeys(claim.pods, node))
         self.check_limits(batch.claims)
         self._nominate(chosen)
@@ -173,7 +174,7 @@ class Karpenter(Autoscaler):
                 self.tell(pod.uid, pod, "Normal", "Nominated", f"Pod should schedule on: node/{node.name}")
         self.disruption.wake()
 
-    def launch(self, claim: Claim, reason: str) -> Node | None:
+    def launch(self, claim: Claim, reason: str, passed_over: Mapping[str, str] | None = None) -> Node | None:
         """Launch the cheapest of a claim's choices that the cloud has, in any of its equally cheap zones."""
         choices = [claim.catalogue.choices[index] for index in claim.choices_C.nonzero()[0].tolist()]
         while choices := [each for each in choices if self.state.is_available(each.offering)]:
@@ -182,7 +183,7 @@ class Karpenter(Autoscaler):
             offering, template = self.stream.choice([each for each in equal if each.offering.capacity_type == first.capacity_type])
             if not offering.stock_outs:
                 timed_out = partial(self._hide, offering)
-                cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues))
+                cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues, passed_over or {}))
                 node = self.fleet.launch(offering, template, cause, REGISTRATION_NS_MAX, timed_out)
                 self.view.columns.group_N[node.row] = claim.catalogue.index
                 return node

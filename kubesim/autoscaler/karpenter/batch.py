@@ -53,6 +53,7 @@ class Batch:
 
     Attributes:
         claims: The nodes to launch.
+        openers: The attempt for which each claim was made.
         placed: The row of each Pod that fits on an existing or upcoming node.
         failed: The Pods that fit nowhere.
         refusals: For a Pod and a NodePool, the constraint that last kept an offering that fits from being launched.
@@ -62,6 +63,7 @@ class Batch:
         self.trial, self.supply, self.topology = trial, supply, topology
         self._pods, self._relaxations, self._filters = pods, relaxations, trial.view.filters
         self.claims: list[Claim] = []
+        self.openers: dict[Claim, Attempt] = {}
         self.placed: dict[Pod, int] = {}
         self.failed: list[Pod] = []
         self.refusals: dict[tuple[Pod, Catalogue], Constraint] = {}
@@ -142,6 +144,7 @@ class Batch:
         for catalogue, allowed_C in allowed.items():
             claim = Claim(catalogue, self.within_limits_C(catalogue))
             if self._join(claim, attempt, allowed_C, allowed_N):
+                self.openers[claim] = attempt
                 self._charge(claim)
                 return True
         return False

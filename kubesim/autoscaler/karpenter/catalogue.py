@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from itertools import islice, product
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -55,6 +56,13 @@ class Choice(NamedTuple):
     def is_too_slow(self) -> bool:
         """Whether Karpenter gives its nodes up before they register."""
         return self.offering.provision_time_ns > REGISTRATION_NS_MAX
+
+
+class Room(NamedTuple):
+    """What a fresh node has left beside its DaemonSets' Pods. ``amounts`` is by column."""
+
+    pod_count: int
+    amounts: Mapping[int, int]
 
 
 class Selection(NamedTuple):
@@ -143,13 +151,29 @@ class Catalogue:
         return {name: max((size[name] for size in sizes if name in size), key=partial(amount_of, name)) for name in names}
 
     @cached_property
-    def excluded(self) -> list[tuple[Offering, str, dict[int, int]]]:
-        """The other offerings, cheapest first: each with a label that excludes it, and its room by column."""
-        table, found = self._view.table, []
-        for offering, key in sorted(self._selection.excluded.items(), key=lambda pair: pair[0].price):
-            free = self._view.daemons.free_on(offering.template)
-            found.append((offering, key, {table.columns.find(name): amount for name, amount in free.items()}))
+    def excluded(self) -> list[tuple[Offering, str, Room]]:
+        """The other offerings, cheapest first: each with a label that excludes it, and its room."""
+        by_price = sorted(self._selection.excluded.items(), key=lambda pair: pair[0].price)
+        return [(offering, key, self._room_on(offering.template)) for offering, key in by_price]
+
+    @cached_property
+    def padded(self) -> list[tuple[int, str, Room]]:
+        """The choices that keep room for a DaemonSet that would not run on them: each with such a DaemonSet, and its real room."""
+        daemons, found = self._view.daemons, []
+        for index, (choice, template) in enumerate(zip(self.choices, self._templates)):
+            own = set(map(_owner_key, daemons.on(choice.template)))
+            if absent := [pod for pod in daemons.on(template) if _owner_key(pod) not in own]:
+                largest = min(absent, key=attrgetter("order"))
+                found.append((index, _owner_key(largest), self._room_on(choice.template)))
         return found
+
+    def _room_on(self, template: NodeTemplate) -> Room:
+        free, columns = self._view.daemons.free_on(template), self._view.table.columns
+        return Room(free.get("pods", 0), {columns.find(name): amount for name, amount in free.items()})
+
+
+def _owner_key(pod: Pod) -> str:
+    return f"{pod.info.namespace}/{pod.owner[1]}"
 
 
 def _launch_order(offering: Offering) -> tuple[float, bool, str]:

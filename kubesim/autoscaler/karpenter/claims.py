@@ -3,11 +3,10 @@
 Dimension key: C choices of a catalogue, N rows of the node table. Upstream: provisioning/scheduling/nodeclaim.go.
 """
 
-from collections.abc import Mapping
 from typing import Any
 
 from kubesim.api.gpus import WHOLE
-from kubesim.autoscaler.karpenter.catalogue import Catalogue
+from kubesim.autoscaler.karpenter.catalogue import Catalogue, Room
 from kubesim.autoscaler.karpenter.requirements import Requirements
 from kubesim.autoscaler.karpenter.topology_groups import Flags
 from kubesim.autoscaler.records import Pod
@@ -68,9 +67,9 @@ class Claim:
             choices_C &= self.catalogue.room_C(column) >= amount
         return choices_C
 
-    def fits_in(self, room: Mapping[int, int]) -> bool:
-        """Whether its Pods' requests are within these amounts, by column."""
-        return all(amount <= room.get(column, 0) for column, amount in self._used.items())
+    def fits_in(self, room: Room) -> bool:
+        """Whether a node with this room would hold its Pods."""
+        return len(self.pods) <= room.pod_count and all(amount <= room.amounts.get(column, 0) for column, amount in self._used.items())
 
     def add(self, trial: Trial, pod: Pod, choices_C: Any, requirements: Requirements) -> None:
         """Take a Pod, and keep only these choices."""

@@ -1,6 +1,6 @@
 """Why a batch launches what it does, and why it launches nothing for a Pod. Dimension key: C choices of a catalogue."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -27,8 +27,8 @@ class Cheaper(NamedTuple):
 
 def ruled_out(claim: Claim, price: float) -> Cheaper | None:
     """The cheapest offering below a price that the claim lacks although it is large enough."""
-    catalogue, found = claim.catalogue, []
-    lacking_C = claim.large_enough_C() & ~claim.choices_C & (catalogue.price_C < price)
+    catalogue, large_enough_C, found = claim.catalogue, claim.large_enough_C(), []
+    lacking_C = large_enough_C & ~claim.choices_C & (catalogue.price_C < price)
     if lacking_C.any():
         choice = int(lacking_C.argmax())
         if not catalogue.available_C[choice]:
@@ -42,21 +42,38 @@ def ruled_out(claim: Claim, price: float) -> Cheaper | None:
         if offering.price < price and claim.fits_in(room):
             found.append(Cheaper(offering, f"the requirement of NodePool {catalogue.pool.name} on {key}"))
             break
+    for choice, daemon_set, room in catalogue.padded:
+        if catalogue.price_C[choice] < price and not large_enough_C[choice] and claim.fits_in(room):
+            setting = f"the room kept for DaemonSet {daemon_set}, which runs only in other zones or on another capacity type"
+            found.append(Cheaper(catalogue.choices[choice].offering, setting))
+            break
     return min(found, key=lambda each: each.offering.price, default=None)
 
 
-def why_chosen(claim: Claim, offering: Offering, catalogues: Sequence[Catalogue]) -> str:
-    """Why a claim became this offering."""
+def why_chosen(claim: Claim, offering: Offering, catalogues: Sequence[Catalogue], passed_over: Mapping[str, str]) -> str:
+    """Why a claim became this offering. ``passed_over`` has the reasons against earlier NodePools, where they are known."""
     catalogue, count = claim.catalogue, int(np.count_nonzero(claim.choices_C))
     best = "the only offering" if count == 1 else f"the cheapest of {count} offerings"
     parts = [f"{offering} is {best} of NodePool {catalogue.pool.name} for {counted(len(claim.pods), 'Pod')}"]
     if cheaper := ruled_out(claim, offering.price):
         parts.append(f"{cheaper.offering} costs {number(cheaper.offering.price)}, but is ruled out by {cheaper.setting}")
-    if earlier := [each.pool.name for each in catalogues[: catalogue.index]]:
-        parts.append(f"NodePool {', '.join(earlier)} comes first, but cannot take Pod {claim.pods[0].info.key}")
+    earlier: dict[str, list[str]] = {}  # by the reason
+    for name in (each.pool.name for each in catalogues[: catalogue.index]):
+        earlier.setdefault(f": {passed_over[name]}" if name in passed_over else "", []).append(name)
+    for reason, names in earlier.items():
+        parts.append(f"NodePool {', '.join(names)} comes first, but cannot take Pod {claim.pods[0].info.key}{reason}")
     if later := [each.pool.name for each in catalogues[catalogue.index + 1 :]]:
         parts.append(f"by spec.weight and name it comes before {', '.join(later)}, whatever the prices")
     return "; ".join(parts)
+
+
+def why_passed_over(batch: Batch, claim: Claim) -> dict[str, str]:
+    """What kept the first Pod of a claim from each NodePool before the claim's, by name."""
+    attempt, reasons = batch.openers[claim], {}
+    for catalogue in batch.supply.catalogues[: claim.catalogue.index]:
+        constraint = batch.refusals.get((attempt.pod, catalogue))  # it decides, even if later claims have used up the limits
+        reasons[catalogue.pool.name] = _unsatisfiable(constraint) if constraint else _why_not(batch, catalogue, attempt)
+    return reasons
 
 
 def why_failed(batch: Batch, pod: Pod) -> str:
@@ -74,6 +91,8 @@ def _why_not(batch: Batch, catalogue: Catalogue, attempt: Attempt) -> str:
     fits_C = batch.trial.feasible_N(attempt.filtered)[catalogue.rows_C]
     if not fits_C.any():
         return f"none of its {len(fits_C)} offerings fits: {summed(batch.trial.rejections(attempt.filtered, catalogue.rows_C.tolist()))}"
+    if not attempt.variant.tolerates(catalogue.soft_taints):
+        return "its PreferNoSchedule taint is tolerated only as a last resort"
     if not np.any(fits_C & catalogue.available_C):
         if all(catalogue.choices[choice].is_too_slow for choice in fits_C.nonzero()[0].tolist()):
             return "the provision_time of all offerings that fit is too long"
