@@ -1,9 +1,8 @@
-"""What upstream's encoder writes even when it is empty: fields without ``omitempty``, structs by value, times by value.
+"""Add the fields that Go serializes even when empty: those without ``omitempty``, and non-pointer structs and times.
 
-In process such fields are simply absent. Whoever encodes for a client that compares with a real server calls ``complete`` first, which
-adds them: ``""``, 0, false, null or ``{}``. Which fields these are follows from the published schema (what is required is always
-written) and from ``BY_VALUE``, facts of the Go types (k8s.io/api/*/types.go) that no schema tells.
-It also sorts the keys of maps, as Go does.
+Stored objects omit these fields. Encoders call ``complete`` to add them (``""``, 0, false, null or ``{}``), so that responses match
+kube-apiserver's. The fields are those that the OpenAPI schema requires, plus ``BY_VALUE``, which comes from the Go types
+(k8s.io/api/*/types.go). Map keys are sorted, as in Go.
 """
 
 from functools import cache
@@ -114,7 +113,7 @@ BY_VALUE: dict[str, tuple[str, ...]] = {
 
 
 class Step(NamedTuple):
-    """What to do about one field: the zero to add when it is missing (``has_zero``), and the plan of what is in it."""
+    """How to complete one field: the zero value to add if it is missing (``has_zero``), and the plan for its contents."""
 
     field: str
     has_zero: bool
@@ -132,7 +131,7 @@ def _short(name: str) -> str:
 
 @cache
 def by_value(name: str) -> frozenset[str]:
-    """The fields of a definition that are structs (or times) by value."""
+    """The fields of a definition that are non-pointer structs or times in Go."""
     short = _short(name)
     fields = set(BY_VALUE.get(short, ()))
     if short in _SPEC_AND_STATUS:
@@ -158,7 +157,7 @@ def is_pointer(name: str, field: str) -> bool:
 
 
 def _inner(at: Field) -> tuple[str, str]:
-    """Where the definition is that a field holds: in it, in its items or in its values."""
+    """Locate a field's nested definition: the field itself, its list items or its map values."""
     if at.code == "@":
         return "@", at.ref
     if at.code in "am" and at.item is not None and at.item.code == "@":
@@ -167,7 +166,7 @@ def _inner(at: Field) -> tuple[str, str]:
 
 
 def _needs_work(name: str, above: frozenset[str]) -> bool:
-    """Whether anything below a definition may have to be added; one that is being asked about already says no."""
+    """Whether a definition has nested fields to complete. A recursive reference counts as no."""
     known = definition(name)
     if known is None or not known.fields or name in above:
         return False
@@ -178,7 +177,7 @@ def _needs_work(name: str, above: frozenset[str]) -> bool:
 
 @cache
 def plan(name: str) -> tuple[Step, ...]:
-    """The steps of a definition, none when nothing is to do."""
+    """The completion steps for a definition; empty if it needs none."""
     known = definition(name)
     if known is None or known.is_custom:  # a custom resource has no Go type
         return ()
@@ -209,7 +208,7 @@ def _zero(at: Field) -> Any:
 
 
 def complete(obj: Object, name: str) -> Object:
-    """``obj`` with everything that its definition always writes; the object itself when it has all that. O(fields).
+    """Return ``obj`` with all always-serialized fields, or ``obj`` itself if none is missing. O(fields).
 
     >>> complete({"name": "c", "image": "i"}, "io.k8s.api.core.v1.Container")
     {'name': 'c', 'image': 'i', 'resources': {}}

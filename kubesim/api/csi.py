@@ -1,6 +1,6 @@
-"""What the controllers and the nodes agree on about CSI volumes: which driver serves a volume, and the name of its attachment.
+"""CSI helpers shared by the controllers and the kubelet: a volume's driver and the name of its VolumeAttachment.
 
-In-tree volumes of clouds count as volumes of the drivers that they were migrated to.
+In-tree cloud volumes are treated as volumes of the CSI drivers that they were migrated to.
 
 Upstream: csi-translation-lib/plugins, pkg/volume/csi/csi_attacher.go (getAttachmentName).
 """
@@ -47,5 +47,5 @@ def attachment_name(volume: CsiVolume, node: str) -> str:
 
 
 def unique_name(volume: CsiVolume) -> str:
-    """How a node's status calls a volume."""
+    """The name of a volume in a Node's status."""
     return f"kubernetes.io/csi/{volume.driver}^{volume.handle}"

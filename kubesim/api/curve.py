@@ -1,8 +1,7 @@
-"""A quantity that changes with time: what a container uses, as straight lines between points.
+"""A container's resource usage over time, as a piecewise linear function.
 
-``"100Mi"`` stays, ``"50Mi+1Mi/s"`` grows, ``"0s=50Mi,1m=200Mi,2m=80Mi"`` goes through points and stays at the last; ``+AMOUNT/s`` after
-the last point goes on from there. All arithmetic is whole numbers (bytes, millicores), so that "when does it reach this" has one
-exact answer.
+``"100Mi"`` is constant and ``"50Mi+1Mi/s"`` grows. ``"0s=50Mi,1m=200Mi,2m=80Mi"`` interpolates between points and stays at the last, unless
+``+AMOUNT/s`` follows. All arithmetic is in integers (bytes, millicores), so the time at which a level is reached is exact.
 """
 
 from collections.abc import Callable
@@ -34,19 +33,19 @@ class Curve(NamedTuple):
         return amount + self.slope * max(offset_ns - before_ns, 0) // SECOND
 
     def changes_after(self, offset_ns: int) -> bool:
-        """Whether the amount can be another one later than ``offset_ns``."""
+        """Whether the amount can still change after ``offset_ns``."""
         return bool(self.slope) or offset_ns < self.points[-1][0]
 
     def breaks_after(self, offset_ns: int) -> list[int]:
-        """The times later than ``offset_ns`` at which a line ends."""
+        """The times after ``offset_ns`` at which a segment ends."""
         return [time_ns for time_ns, _ in self.points if time_ns > offset_ns]
 
 
 def first_at_least(total: Callable[[int], int], breaks: list[int], from_ns: int, level: int) -> int:
-    """The first time not before ``from_ns`` at which ``total`` is ``level`` or more; NEVER_NS when there is none.
+    """The first time from ``from_ns`` on at which ``total`` reaches ``level``, or NEVER_NS.
 
-    ``breaks`` are the times, ascending, between which ``total`` is a sum of straight lines (rounded down each): on a line it is
-    monotonous but for the rounding, so bisection finds the moment. O(breaks + log of the time).
+    Between the ascending times in ``breaks``, ``total`` is a sum of linear functions, each rounded down. It is therefore monotonic there
+    apart from rounding, and bisection finds the time. O(breaks + log time).
     """
     if total(from_ns) >= level:
         return from_ns

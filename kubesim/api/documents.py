@@ -1,6 +1,6 @@
-"""Turn text into documents: plain values, and where each of them stands in the text.
+"""Parse YAML or JSON into documents: plain values with their line numbers.
 
-A text that starts with ``{`` is read as a stream of JSON values if it is one. Everything else is YAML (``yaml_documents.py``).
+Input that starts with ``{`` is tried as a stream of JSON values first. Everything else is YAML (``yaml_documents.py``).
 """
 
 import json
@@ -27,9 +27,9 @@ class TextError(PicklableError, ValueError):
 
 
 class Document:
-    """One document of a text. ``number`` counts from 1; ``value`` is None for an empty document.
+    """One parsed document. ``number`` counts from 1; ``value`` is None for an empty document.
 
-    ``duplicates`` are (line, key) of keys that a mapping of YAML has already.
+    ``duplicates`` holds (line, key) for each repeated key in a YAML mapping.
     """
 
     __slots__ = ("_find_line", "duplicates", "number", "value", "warnings")
@@ -65,7 +65,7 @@ def read_documents(text: str) -> Iterator[Document]:
     except TextError as not_json:
         try:
             return iter(list(_read_yaml(text)))
-        except TextError as not_yaml:  # the parser that came further knows the language
+        except TextError as not_yaml:  # report the error of the parser that got further
             raise max(not_json, not_yaml, key=lambda error: (error.line, error.column)) from None
 
 

@@ -1,7 +1,7 @@
-"""The values that fields of upstream's enumerated types can have, for the OpenAPI documents and ``kubectl explain``.
+"""The allowed values of enum fields, for the OpenAPI documents and ``kubectl explain``.
 
-The published schema says of these fields only that they are strings; which are enumerated stands in the comments of upstream's types
-(``+enum`` in k8s.io/api/*/v1/types.go). Validation does not read this table: what a kind allows is the kind's own.
+The published schema lists these fields as plain strings; the values come from the ``+enum`` markers in k8s.io/api/*/v1/types.go. Validation
+does not use this table: each kind checks its own values.
 """
 
 _SIGNALS = (

@@ -25,7 +25,7 @@ def equal(one: Object, other: Object, name: str) -> bool:
 
 
 def unchanged_from(new: Object, old: Object, name: str) -> Object:
-    """``new``, with every part that means the same as in ``old`` taken from ``old``. The meaning of ``new`` never changes."""
+    """Return ``new`` with each semantically unchanged part replaced by that of ``old``. The result is equivalent to ``new``."""
     restored: Object = _restore(new, old, Field("@", ref=name))
     return restored
 

@@ -1,4 +1,4 @@
-"""API errors: a Status object that is raised below the apiserver's verbs and returned as a value above them.
+"""API errors: Status objects that request handlers raise and that clients receive as values.
 
 Codes, reasons and messages are upstream's (apimachinery/pkg/api/errors/errors.go).
 """
@@ -89,7 +89,7 @@ def conflict(resource: str, name: str, why: str) -> ApiError:
 
 
 def forbidden(resource: str, name: str, why: str) -> ApiError:
-    """403 with upstream's sentence."""
+    """403 with upstream's message."""
     head = f'{resource} "{name}" is forbidden' if name else f"{resource} is forbidden"
     return ApiError(403, "Forbidden", f"{head}: {why}", _details(resource, name))
 
@@ -100,7 +100,7 @@ def bad_request(message: str) -> ApiError:
 
 
 def gone(message: str) -> ApiError:
-    """410 Expired: the version asked for was compacted."""
+    """410 Expired: the requested resourceVersion was compacted."""
     return ApiError(410, "Expired", message)
 
 
@@ -125,7 +125,7 @@ def method_not_supported(resource: str, verb: str) -> ApiError:
 
 
 def invalid(kind: str, name: str, errors: Sequence[FieldError], group: str = "") -> ApiError:
-    """422 with one cause per field error; several are joined as upstream's aggregate does, each text once: ``[a, b]``."""
+    """422 with one cause per field error. The message joins the distinct errors as upstream's aggregate does: ``[a, b]``."""
     texts = list(dict.fromkeys(f"{error.field}: {error.message}" for error in errors))
     joined = texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
     label = f"{kind}.{group}" if group else kind

@@ -1,4 +1,4 @@
-"""Field errors of validation, with the texts that upstream renders (apimachinery/pkg/util/validation/field/errors.go).
+"""Validation errors with upstream's messages (apimachinery/pkg/util/validation/field/errors.go).
 
 Each function takes the path of the field and gives a ``FieldError`` whose ``message`` is ready for a client. Values are shown as
 upstream shows them: strings quoted, numbers and booleans bare, everything else as JSON.
@@ -19,7 +19,7 @@ _ESCAPES = {'"': '\\"', "\\": "\\\\", "\a": "\\a", "\b": "\\b", "\f": "\\f", "\n
 
 
 def quote(text: str) -> str:
-    """Quote a string as Go's strconv.Quote: what cannot be printed as an escape of two, four or eight digits."""
+    """Quote a string like Go's strconv.Quote, escaping unprintable characters with two, four or eight hex digits."""
     if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
     return f'"{"".join(_ESCAPES.get(letter) or _quoted_letter(letter) for letter in text)}"'
@@ -31,7 +31,7 @@ def _quoted_letter(letter: str) -> str:
     code = ord(letter)
     if code < 0x20 or code == 0x7F:
         return f"\\x{code:02x}"
-    if 0xD800 <= code < 0xE000:  # a lone surrogate is no text in Go
+    if 0xD800 <= code < 0xE000:  # a lone surrogate is not valid UTF-8
         return "\\ufffd"
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
@@ -55,7 +55,7 @@ def _with(head: str, detail: str) -> str:
 
 
 def required(path: str, detail: str = "") -> FieldError:
-    """A field that must be set is not."""
+    """A required field is missing."""
     return FieldError(path, errors.REQUIRED, _with("Required value", detail))
 
 

@@ -1,4 +1,4 @@
-"""The one loader behind every file option: bytes to text to documents, with errors that name the file and the line.
+"""The loader for all file options: decodes and parses a file, with errors that name the file and line.
 
 A file may be compressed with gzip, bzip2, xz or zstd, and saved as UTF-8, UTF-16 or UTF-32, with or without a byte order mark, or as
 Windows-1252. ``-`` is standard input.
@@ -79,7 +79,7 @@ def _content(file: IO[bytes], source: str) -> bytes:
 
 
 def parse_documents(text: str, source: str = INLINE) -> list[Document]:
-    """Return the YAML or JSON documents of a text, without the empty ones. Raises ManifestError."""
+    """Return the non-empty YAML or JSON documents of a string. Raises ManifestError."""
     try:
         return [document for document in read_documents(text) if document.value is not None]
     except TextError as error:

@@ -1,7 +1,7 @@
-"""Objects as upstream shows them when a change is refused: Go's structs as indented JSON, and the unified diff of two of them.
+"""Render objects as upstream does when it rejects an update: Go structs as indented JSON, and their unified diff.
 
-Every field is there, by its Go name, with what an absent one is in Go: null for pointers, lists and maps, else an empty value. Fields
-are in the order of their declaration (``api.go_order``); a Pod's host fields stand in its security context, as in the internal type.
+All fields appear under their Go names, in declaration order (``api.go_order``). An absent pointer, slice or map is null; other absent
+fields have their zero value. A Pod's host fields are in its security context, as in the internal type.
 """
 
 import difflib
@@ -22,7 +22,7 @@ CLAIM_SPEC = "io.k8s.api.core.v1.PersistentVolumeClaimSpec"
 VOLUME_SPEC = "io.k8s.api.core.v1.PersistentVolumeSpec"
 EPHEMERAL_CONTAINER = "io.k8s.api.core.v1.EphemeralContainer"
 _HOST = ("hostNetwork", "hostPID", "hostIPC", "shareProcessNamespace", "hostUsers")
-_POD_ORDER = (  # the internal type's, which is not that of v1
+_POD_ORDER = (  # the order of the internal type, which differs from v1
     "volumes", "initContainers", "containers", "ephemeralContainers", "restartPolicy", "terminationGracePeriodSeconds",
     "activeDeadlineSeconds", "dnsPolicy", "nodeSelector", "serviceAccountName", "automountServiceAccountToken", "nodeName",
     "securityContext", "imagePullSecrets", "hostname", "subdomain", "setHostnameAsFQDN", "affinity", "schedulerName", "tolerations",
@@ -56,7 +56,7 @@ def tree(value: Any, at: Field) -> Any:
     if known is None or not known.fields or not isinstance(value, dict):
         return value
     names = [name for name in (_POD_ORDER if at.ref == POD_SPEC else order_of(at.ref)) if name in known.fields]
-    for name, before in (("quobyte", "rbd"), ("fsGroupChangePolicy", "fsGroup")):  # another place in the internal type
+    for name, before in (("quobyte", "rbd"), ("fsGroupChangePolicy", "fsGroup")):  # the internal type orders these differently
         if name in names:
             names.remove(name)
             names.insert(names.index(before) + 1, name)

@@ -1,7 +1,7 @@
-"""Objects in the order in which Go writes them: fields as their structs declare them, maps by key.
+"""Order an object's keys as Go serializes them: struct fields in declaration order, maps by key.
 
-Clients do not care, but messages show objects as text. The order is that of the protobuf table, which lists fields as they are declared;
-embedded structs are one field there and stand inline here.
+This matters only for error messages that print objects. The order comes from the protobuf table. An embedded struct is one field there and
+is inlined here.
 """
 
 from functools import cache

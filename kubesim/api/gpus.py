@@ -1,4 +1,4 @@
-"""How Pods ask for GPUs: whole ones as an extended resource, a share of one with a label."""
+"""GPU requests of Pods: whole GPUs as an extended resource, a fraction of one with a label."""
 
 from collections.abc import Iterable, Mapping
 

@@ -1,4 +1,4 @@
-"""jq, as far as selecting values of an object goes: paths, pipes, ``select``, comparisons and a dozen functions.
+"""A subset of jq for selecting values: paths, pipes, ``select``, comparisons and a dozen functions.
 
     parse('.status.conditions.[] | select(.type == "Ready") | .status').run(node)     # ["True"]
 
@@ -25,7 +25,7 @@ TOKENS_MAX = 400  # chained filters nest when they run
 
 
 class JqError(ValueError):
-    """An expression that is not understood, or a value that it cannot be asked about."""
+    """An expression is invalid or unsupported, or cannot be applied to a value."""
 
 
 class Query:
@@ -38,12 +38,12 @@ class Query:
         self._filter = filter_
 
     def run(self, value: Any) -> list[Any]:
-        """All outputs for a JSON value. Raises JqError, as for ``.[]`` of nothing."""
+        """All outputs for a JSON value. Raises JqError, for example for ``.[]`` on null."""
         return list(self._filter(value))
 
 
 def parse(source: str) -> Query:
-    """Read an expression. Raises JqError that says what was not understood, and where."""
+    """Parse an expression. Raises JqError with the cause and position."""
     parser = _Parser(source)
     found = parser.pipe(0)
     if parser.peek() != "":
@@ -181,7 +181,7 @@ class _Parser:
         return found
 
     def after_dot(self, found: Filter, depth: int, may_end: bool) -> Filter:
-        """What follows a dot that no name follows: a quoted name, or a bracket."""
+        """Parse the quoted name or bracket after a bare dot."""
         if self.position < len(self.tokens) and self.tokens[self.position][0] == "string":
             self.position += 1
             return _get(found, _constant(_unquote(self.tokens[self.position - 1][1])))

@@ -1,7 +1,6 @@
-"""JSON texts as Go reads them: the value, what its decoder says about a broken text, and the members that appear twice.
+"""JSON decoding with the behaviour and error messages of Go's encoding/json.
 
-``loads`` is orjson with the messages of encoding/json; ``pairs`` keeps every member of every object, for a decoder that has to name
-duplicates. Nothing here knows of Kubernetes.
+``loads`` wraps orjson. ``pairs`` keeps all members of each object, so that strict decoding can report duplicate keys.
 """
 
 import json
@@ -13,7 +12,7 @@ import orjson
 
 from kubesim.api.field import quote
 
-DEPTH_MAX = 400  # of a text that orjson refuses: the fallback parser recurses
+DEPTH_MAX = 400  # for input that orjson rejects: the fallback parser recurses
 WHOLE_DIGITS_MAX = 20
 _HALF = re.compile("[\ud800-\udfff]")
 _SPACE = re.compile(r"[ \t\r\n]*")
@@ -24,7 +23,7 @@ _HEX = "0123456789abcdefABCDEF"
 
 
 class JsonError(ValueError):
-    """A text that is no JSON, in Go's words."""
+    """Invalid JSON. The message is Go's."""
 
 
 class Pairs(list[tuple[str, Any]]):
@@ -32,13 +31,13 @@ class Pairs(list[tuple[str, Any]]):
 
 
 def loads(raw: bytes) -> Any:
-    """The value of a JSON text; JsonError when it is none. Of members that appear twice the last counts."""
+    """Decode JSON. For duplicate keys the last value wins. Raises JsonError."""
     try:
         return orjson.loads(raw)
     except orjson.JSONDecodeError:
         pass
     _check(raw.decode("latin-1"))  # Go's scanner looks at bytes
-    try:  # what Go takes and orjson does not: broken UTF-8, lone surrogates, numbers beyond 64 bits
+    try:  # Go accepts more than orjson: invalid UTF-8, lone surrogates, numbers beyond 64 bits
         value = json.loads(raw.decode("utf-8", "replace"), parse_int=_whole, parse_float=_float)
     except RecursionError:
         raise JsonError("exceeded max depth") from None
@@ -58,7 +57,7 @@ def _float(digits: str) -> float:
 
 
 def _as_text(value: Any) -> Any:
-    """The value with U+FFFD for every half of a character, which is no text."""
+    """Replace every lone surrogate in a value with U+FFFD."""
     if isinstance(value, str):
         return value if value.isascii() else _HALF.sub("\ufffd", value)
     if isinstance(value, dict):
@@ -67,12 +66,12 @@ def _as_text(value: Any) -> Any:
 
 
 def pairs(raw: bytes) -> Any:
-    """The value of a good JSON text with every object as ``Pairs``."""
+    """Decode valid JSON, with every object as ``Pairs``."""
     return json.loads(raw.decode("utf-8", "replace"), object_pairs_hook=Pairs)
 
 
 def member_text(raw: bytes, name: str) -> str:
-    """The text of the last member ``name`` of the object that a good JSON text is; empty when it has none."""
+    """The raw JSON of the last member called ``name`` in a valid JSON object; empty if there is none."""
     text, decoder = raw.decode("utf-8", "replace"), json.JSONDecoder()
     at, found = _space(text, 0) + 1, ""
     while text[at := _space(text, at)] != "}":
@@ -107,7 +106,7 @@ def _space(text: str, at: int) -> int:
 
 
 def _check(text: str) -> None:
-    """Raise what Go's scanner says about the first wrong character. A loop with a stack of its own, so that depth costs memory only."""
+    """Raise the error of Go's scanner for the first invalid character. Uses an explicit stack, so deep nesting is safe."""
     at, stack, expects = 0, [], "value"
     while True:
         at = _space(text, at)

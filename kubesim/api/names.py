@@ -240,7 +240,7 @@ def check_config_key(text: str) -> list[str]:
 
 
 def check_ip(text: str) -> list[str]:
-    """An IPv4 or IPv6 address, in a spelling that everybody reads alike (see StrictIPCIDRValidation)."""
+    """An IPv4 or IPv6 address in an unambiguous form (StrictIPCIDRValidation)."""
     if is_plain_ipv4(text):
         return []
     plain = without_leading_zeros(text)
@@ -263,7 +263,7 @@ def is_ip(text: str) -> bool:
 
 
 def without_leading_zeros(text: str) -> str:
-    """An IPv4 address or network whose numbers have no zeros in front; other texts as they are."""
+    """Strip leading zeros from the octets of an IPv4 address or CIDR. Other strings are returned unchanged."""
     return text if ":" in text else _leading_zeros("", text)
 
 
@@ -273,7 +273,7 @@ def _is_mapped(text: str) -> bool:
 
 
 def check_endpoint_ip(text: str) -> list[str]:
-    """An address that traffic can be sent to from elsewhere; ``text`` is an address."""
+    """Check that a valid IP address can be an endpoint, reachable from other hosts."""
     if ":" not in text and not text.startswith(("0.", "127.", "169.254.", "224.")):
         return []
     address = ipaddress.ip_address(text)
@@ -291,7 +291,7 @@ def check_endpoint_ip(text: str) -> list[str]:
 
 @lru_cache(16)
 def network_of(cidr: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
-    """``ip_network`` for the few ranges that every cluster has."""
+    """A cached ``ip_network``: clusters use only a few ranges."""
     return ipaddress.ip_network(cidr)
 
 

@@ -1,4 +1,4 @@
-"""Which labels and taints of a Node describe its pool, and which its zone, the machine itself or a passing state."""
+"""Classify a Node's labels and taints: those of its pool, its zone, the individual machine, or a transient state."""
 
 import re
 from collections import Counter
@@ -47,7 +47,7 @@ def is_control_plane(node: Object) -> bool:
 
 
 def is_place(key: str) -> bool:
-    """Whether a label names a zone or a region. Storage drivers have such labels of their own."""
+    """Whether a label names a zone or a region, including the topology labels of storage drivers."""
     return _PLACE.search(key) is not None
 
 
@@ -73,7 +73,7 @@ def affinity_keys(volume: Object) -> Iterator[str]:
 
 
 class MachineLabels:
-    """Tells the labels that identify one machine. ``storage_keys`` are those by which volumes and drivers select nodes."""
+    """Finds the labels that identify one machine. ``storage_keys`` are the labels by which volumes and drivers select nodes."""
 
     def __init__(self, nodes: Sequence[Object], storage_keys: Iterable[str]) -> None:
         self._holders = Counter(pair for node in nodes for pair in labels_of(node).items())
@@ -81,7 +81,7 @@ class MachineLabels:
         self._storage_keys = set(storage_keys)
 
     def of(self, node: Object) -> list[str]:
-        """The keys of the labels that no other machine will ever have with the same value."""
+        """The keys of the labels whose values are unique to this machine."""
         labels = labels_of(node)
         names = (name_of(node), labels.get(HOSTNAME))
         own = (key for key in labels if key not in self._shared_keys and not is_place(key) and "pool" not in key)

@@ -1,4 +1,4 @@
-"""The template of a fresh node of a pool: what the pool's nodes have in common, with what their agents publish about them."""
+"""Templates for new nodes of a pool: what its nodes have in common, including the objects that node agents publish."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -44,7 +44,7 @@ class NodeTemplate:
         return {"apiVersion": "v1", "kind": "Node", **self.node, "metadata": {**self.node["metadata"], "name": name, "labels": labels}}
 
     def companions(self, node: Object) -> list[tuple[str, Object]]:
-        """The objects to create with a node, each with its resource. A stored node owns them, so that they go with it."""
+        """The objects to create with a Node, each with its resource. A stored Node owns them, so they are deleted with it."""
         name, labels = name_of(node), labels_of(node)
         owner = {"ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": name, "uid": uid_of(node)}]} if uid_of(node) else {}
         found: list[tuple[str, Object]] = []
@@ -68,7 +68,7 @@ class NodeTemplate:
 
 
 class NodeTemplates:
-    """Makes templates from the objects of a cluster. Construction reads them once; a template then costs its pool's size."""
+    """Builds templates from a cluster's objects, which are read once on construction. Each template costs O(pool size)."""
 
     def __init__(self, objects: ObjectsOf) -> None:
         self.nodes = list(objects("nodes"))
@@ -103,13 +103,13 @@ class NodeTemplates:
         return NodeTemplate(node, own, self.usual_drivers(alike), self._devices(alike), self._disks(alike), self._static_pods(alike))
 
     def _common_labels(self, nodes: Sequence[Object], zone: str) -> dict[str, str]:
-        """Those of all nodes, and those that follow the zone: each zone has one value, and several nodes of this zone show it."""
+        """The labels that all nodes share, plus per-zone labels: one value in each zone, on several nodes of this zone."""
         local = [node for node in nodes if zone_of(node) == zone]
         zonal = _common(local) if len(local) > 1 else {}
         return {key: value for key, value in zonal.items() if all(key in labels_of(node) for node in nodes)} | _common(nodes)
 
     def usual_drivers(self, nodes: Sequence[Object]) -> list[Object]:
-        """A driver that most nodes have, with the median of its limits. A young node may not have registered it yet."""
+        """The CSI drivers that most nodes have, with their median limits. A new node may not have registered them yet."""
         entries = _grouped((each["name"], each) for node in nodes for each in self._drivers.get(name_of(node), ()))
         usual = (each for each in entries.values() if 2 * len(each) >= len(nodes))
         return [_median(each, lambda entry: value_at(entry, "allocatable.count") or 0) for each in usual]
@@ -152,7 +152,7 @@ def _median(values: Sequence[Any], key: Callable[[Any], Any]) -> Any:
 
 
 def _size_of(node: Object) -> tuple[Any, ...]:
-    """Machines of one size differ by a little memory."""
+    """A key for a Node's machine size that tolerates small differences in memory."""
     labels, amounts = labels_of(node), value_at(node, "status.capacity") or value_at(node, "status.allocatable") or {}
     gigabytes = round(quantity.value(amounts.get("memory", "0")) / 2**30)
     return labels.get(INSTANCE_TYPE), labels.get("kubernetes.io/arch"), labels.get("kubernetes.io/os"), amounts.get("cpu"), gigabytes

@@ -1,4 +1,4 @@
-"""The Pod Security Standards: which rules of "baseline" and "restricted" a Pod (or a template) breaks, in upstream's words.
+"""The Pod Security Standards: check a Pod or template against "baseline" or "restricted", with upstream's messages.
 
 Upstream: k8s.io/pod-security-admission/policy. The checks are those of the newest version.
 """
@@ -126,7 +126,7 @@ def _host_ports(metadata: Object, spec: Object) -> Violation | None:
 
 
 def _probed_hosts(metadata: Object, spec: Object) -> Violation | None:
-    """Probes and hooks reach the Pod, not another host."""
+    """Probes and lifecycle hooks may not set ``host``."""
     bad, hosts = set(), set()
     for container in _containers(spec):
         hooks = container.get("lifecycle") or {}
@@ -166,7 +166,7 @@ def _volume_types(metadata: Object, spec: Object) -> Violation | None:
 
 
 def _setters(spec: Object, is_bad: Callable[[Object], bool]) -> str:
-    """Who has a bad security context: the Pod, some of its containers, or both."""
+    """Describe where the forbidden setting is: the Pod, some of its containers, or both."""
     bad = _bad(spec, is_bad)
     return " and ".join([*(["pod"] if is_bad(_context(spec)) else []), *([_named(bad)] if bad else [])])
 
@@ -177,7 +177,7 @@ def _values(spec: Object, value: Callable[[Object], str | None], allowed: Iterab
 
 
 def _has_own_users(spec: Object) -> bool:
-    """Whether root inside of the Pod is nobody outside."""
+    """Whether the Pod runs in a user namespace (``hostUsers: false``)."""
     return spec.get("hostUsers") is False
 
 
@@ -227,7 +227,7 @@ def _app_armor_profile(context: Object) -> str | None:
 
 
 def _app_armor(metadata: Object, spec: Object) -> Violation | None:
-    """Profiles by fields, and by the annotations of old."""
+    """Check AppArmor profiles, both in fields and in the legacy annotations."""
     who = _setters(spec, lambda context: _app_armor_profile(context) not in _PROFILES)
     wrong = [
         f"{key}={quote(value)}"

@@ -1,7 +1,7 @@
-"""Which fields are pointers in Go, so that their zero is a value; in any other field a zero is the same as no field.
+"""Which API fields are pointers in Go. In a pointer field the zero value differs from unset; in other fields it does not.
 
-Facts of the Go types (k8s.io/api/*/types.go) that no schema has, by ``group.version.Type``. Each table lists the exceptions to a rule:
-strings and always-written fields are not pointers, and other fields are.
+The OpenAPI schema lacks this, so it comes from the Go types (k8s.io/api/*/types.go), keyed by ``group.version.Type``. The tables list the
+exceptions to this rule: strings and always-serialized fields are not pointers, and all other fields are.
 """
 
 from functools import cache

@@ -41,12 +41,12 @@ class ManifestError(Error, ValueError):
 
 
 def refusal(source: str, message: str) -> ManifestError:
-    """Return the error for a source as a whole."""
+    """Return a ManifestError that concerns a whole input source."""
     return ManifestError([Problem(source, message)])
 
 
 def folded(warnings: Iterable[object]) -> Iterator[str]:
-    """The distinct warnings; one that more than ``ALIKE_MAX`` objects of a file share comes once, with their number."""
+    """Deduplicate warnings. One that more than ``ALIKE_MAX`` objects of a file share is reported once, with a count."""
     groups: dict[object, list[str]] = {}
     for text, warning in {str(each): each for each in warnings}.items():
         groups.setdefault((warning.source, warning.message) if isinstance(warning, Problem) else text, []).append(text)

@@ -1,8 +1,8 @@
-"""The protobuf layouts of API objects, built from a table of field numbers. Objects are JSON-shaped dicts on this side.
+"""Protobuf encoding of API objects (JSON dicts), built from a table of field numbers.
 
-A message becomes a dict of the fields that are set. Where the JSON of a type is another thing than its message (times, quantities,
-int-or-string, embedded objects, lists in a message of their own, structs that JSON writes inline) the codec converts. Go writes every
-scalar that is no pointer, zero or not, so a zero on the wire means nothing, except where the Go field is a pointer (``pointers.py``).
+A message decodes to a dict of the fields that are set. The codec converts the types whose JSON and protobuf forms differ: times,
+quantities, int-or-string, embedded objects, wrapped lists and inlined structs. Go writes all non-pointer scalars, so a zero on the wire
+means unset, except in pointer fields (``pointers.py``).
 
 Upstream: apimachinery/pkg/runtime/serializer/protobuf, the generated.proto files and the Marshal methods of the types with
 a form of their own.
@@ -104,7 +104,7 @@ def _table() -> dict[str, list[list[Any]]]:
 
 
 def declared_fields(name: str) -> list[tuple[str, str]]:
-    """The fields of a message in the order of their declaration, each with the message that it holds itself (or "")."""
+    """The fields of a message in declaration order, each with the name of its nested message (or "")."""
     return [(row[1], row[2] if row[2] in _table() else "") for row in _table().get(name, ())]
 
 
@@ -147,7 +147,7 @@ def message(name: str) -> Layout:
 
 
 def _json_name(owner: str, name: str, type_: str) -> tuple[str, bool]:
-    """The name of a field in JSON, and whether what it holds stands inline there."""
+    """A field's JSON name, and whether JSON inlines its contents."""
     known = definition(schema_name(owner))
     if known is None or not known.fields or name in known.fields:
         return name, False
@@ -176,7 +176,7 @@ def _build(owner: str, built: dict[str, Layout]) -> Layout:
 
 
 def _keeps_zero(owner: str, name: str, type_: str) -> bool:
-    """Whether a zero on the wire becomes a field: a pointer's does, and a number or boolean that JSON always has."""
+    """Whether a zero on the wire is kept: in a pointer field, or in a number or boolean without ``omitempty``."""
     if type_ in ("int32", "int64", "bool", "double"):
         return name not in omitted_zeros(owner)
     return name in text_pointers(owner) or is_pointer(owner, name)  # an inlined struct has no definition

@@ -21,7 +21,7 @@ _DECIMAL_EXPONENTS = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, 
 _BINARY_EXPONENTS = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 _DECIMAL_SUFFIXES = {exponent: suffix for suffix, exponent in _DECIMAL_EXPONENTS.items()}
 _BINARY_SUFFIXES = {0: "", **{exponent: suffix for suffix, exponent in _BINARY_EXPONENTS.items()}}
-# Upstream's scanner by hand: digits, an optional point and digits, letters of suffixes, a signed number.
+# Upstream's scanner as a regex: digits, an optional fraction, suffix letters, a signed exponent.
 _PARTS = re.compile(r"([+-]?)([0-9]*)(?:\.([0-9]*))?([eEinumkKMGTP]*)([+-]?[0-9]*)\Z", re.ASCII)
 _EXPONENT = re.compile(r"[eE]([+-]?[0-9]+)\Z", re.ASCII)
 
@@ -80,7 +80,7 @@ def parse(text: str) -> Quantity:
 
 
 def _shifted(digits: int, shift: int) -> int:
-    """digits * 10^shift rounded up; a shift beyond every limit is not computed digit by digit."""
+    """digits * 10^shift, rounded up. Extreme shifts are short-circuited."""
     if not digits:
         return 0
     if shift >= 0:

@@ -1,4 +1,4 @@
-"""What a Pod holds of its node while it is being resized in place.
+"""The resources that a Pod occupies on its Node during an in-place resize.
 
 Upstream: component-helpers/resource/helpers.go (determineEffectiveRequests).
 """
@@ -11,10 +11,10 @@ LISTS = (("containers", "containerStatuses"), ("initContainers", "initContainerS
 
 
 def held_spec(pod: Object, counts_spec: bool = True) -> Object:
-    """The spec with the requests that count: the spec itself, unless the status reports others.
+    """The spec with its effective requests, which differ only if the status reports other values.
 
-    Per resource: max(spec, status.resources, status.allocatedResources); without the spec if the resize is infeasible, or for the
-    kubelet (``counts_spec=False``), which has not granted it yet.
+    Per resource: max(spec, status.resources, status.allocatedResources). The spec is ignored if the resize is infeasible, and for the
+    kubelet (``counts_spec=False``), which has not admitted the resize yet.
     """
     spec, status = pod["spec"], pod.get("status") or {}
     for field, reports in LISTS:

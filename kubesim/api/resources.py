@@ -1,4 +1,4 @@
-"""What a Pod asks for: its effective requests and limits, and its quality-of-service class.
+"""A Pod's effective requests and limits, and its QoS class.
 
 Upstream: component-helpers/resource/helpers.go and pkg/apis/core/v1/helper/qos. Amounts are integers: cpu in millicores, every
 other resource in its unit (bytes, devices), both rounded up. Used by the scheduler, the kubelet and admission; remembered by the
@@ -50,12 +50,12 @@ def is_native(name: str) -> bool:
 
 
 def is_extended(name: str) -> bool:
-    """A device or the like: ``example.com/gpu``."""
+    """Whether this is an extended resource, such as ``example.com/gpu``."""
     return not is_native(name) and not name.startswith("requests.") and not names.check_qualified_name(f"requests.{name}")
 
 
 def is_pod_level(name: str) -> bool:
-    """Whether a resource may be asked for by the Pod as a whole."""
+    """Whether a resource may appear in Pod-level ``spec.resources``."""
     return name in (CPU, MEMORY) or name.startswith("hugepages-")
 
 
@@ -114,9 +114,9 @@ def _with_pod_level(spec: Object, total: Amounts, which: str) -> Amounts:
 
 
 def container_requests(spec: Object, part: str = "requests") -> dict[str, str]:
-    """What the containers of a Pod ask for together, in quantities: the same rule as ``effective`` has (AggregateContainerRequests).
+    """The total requests of a Pod's containers as quantities, by the rule of ``effective`` (AggregateContainerRequests).
 
-    With the part "limits" it is what they may take.
+    With the part "limits", the total limits.
     """
     total: dict[str, str] = {}
     sidecars: dict[str, str] = {}
@@ -170,7 +170,7 @@ def _compute_scored(spec: Object) -> Amounts:
 
 
 class _SpecMemo:
-    """Remember a function of the resource parts of a spec by the identity of those parts."""
+    """Cache a function of a spec's resource fields by the identity of those fields."""
 
     __slots__ = ("_entries", "_function")
 
@@ -224,7 +224,7 @@ def qos_class(spec: Object) -> str:
 
 
 def _qos(all_resources: Iterable[Object]) -> str:
-    surplus = {CPU: 0, MEMORY: 0}  # of all limits over all requests
+    surplus = {CPU: 0, MEMORY: 0}  # total limits minus total requests
     has_any, has_all_limits = False, True
     for resources in all_resources:
         requests, limits = resources.get("requests") or {}, resources.get("limits") or {}

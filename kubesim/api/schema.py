@@ -1,4 +1,4 @@
-"""The field schema of the built-in kinds: what a manifest may say, checked with the path, the value and the expectation.
+"""The schemas of the built-in kinds, and checking and pruning of manifests against them.
 
 The data is upstream's published OpenAPI schema of v1.36, made compact by tools/make_schema.py and loaded at the first use. It knows
 types, list map keys and patch strategies; it does not know which values are allowed (that is a kind's ``validate``).
@@ -38,9 +38,9 @@ DATA = "schema-v1.36.json.gz"
 DESCRIPTIONS = "descriptions-v1.36.json.gz"
 PROBLEMS_MAX = 100
 _INTEGERS = {"i": 2**31, "l": 2**63}
-_ZERO = {"s": "", "y": "", "i": 0, "l": 0, "b": False, "n": 0, "q": "0", "x": 0}  # what Go has where nothing was said
+_ZERO = {"s": "", "y": "", "i": 0, "l": 0, "b": False, "n": 0, "q": "0", "x": 0}  # Go's zero values
 _GO_TYPES = {"s": "string", "i": "int32", "l": "int64", "b": "bool", "n": "float64", "y": "[]uint8", "o": "map[string]interface {}"}
-_GO_TYPES |= {"t": "string", "u": "string", "x": "int32"}  # what the decoders of their own read, where a text is not that
+_GO_TYPES |= {"t": "string", "u": "string", "x": "int32"}  # the types that their custom unmarshallers decode into
 _EXPECTED = {
     "s": "a string",
     "i": "an integer",
@@ -70,7 +70,7 @@ class Field(NamedTuple):
     map_type: str = ""  # "atomic" or ""
     patch_strategies: tuple[str, ...] = ()  # of "merge", "replace", "retainKeys"
     merge_key: str = ""
-    is_custom: bool = False  # of a custom resource: a wrong type is no problem of decoding
+    is_custom: bool = False  # in a custom resource, a wrong type is not a decoding error
     key_defaults: tuple[tuple[str, Any], ...] = ()  # of the ``list_keys`` of a custom resource
 
 
@@ -82,7 +82,7 @@ class Definition(NamedTuple):
     required: tuple[str, ...]
     code: str
     map_type: str
-    is_custom: bool = False  # of a custom resource: which fields there are, not which types they have
+    is_custom: bool = False  # a custom resource: checks field names, but not types
     is_open: bool = False  # fields that it does not name are kept
     is_below_open: bool = False  # server-side apply accepts such fields, which are then pruned
 
@@ -90,7 +90,7 @@ class Definition(NamedTuple):
 class Problem(NamedTuple):
     """Something wrong in a manifest.
 
-    ``kind`` is "unknown", "type" or "duplicate"; ``message`` is how a v1.36 server says it.
+    ``kind`` is "unknown", "type" or "duplicate"; ``message`` is kube-apiserver v1.36's message.
     """
 
     path: str
@@ -136,11 +136,11 @@ def _field(compact: Any) -> Field:
     )
 
 
-_CUSTOM: dict[str, Definition] = {}  # their names are made of their content: whoever learns one learns the same
+_CUSTOM: dict[str, Definition] = {}  # names derive from content, so clusters can share this table
 
 
 def learn(custom: Definition) -> None:
-    """Add the definition of a custom resource; its name tells its content, so nothing is ever replaced."""
+    """Register a custom resource's definition. Names are derived from content, so an entry never changes."""
     _CUSTOM.setdefault(custom.name, custom)
 
 
@@ -200,7 +200,7 @@ def _descriptions() -> dict[str, dict[str, str]]:
 
 
 def description(name: str, field_name: str = "") -> str:
-    """Upstream's sentence about a definition, or about one of its fields; empty when there is none."""
+    """Upstream's description of a definition or of one of its fields; empty if there is none."""
     return _descriptions().get(name, {}).get(field_name, "")
 
 
@@ -223,7 +223,7 @@ def go_type(at: Field) -> str:
     return _GO_TYPES.get(at.code, "interface {}")
 
 
-# Where in a manifest, as a linked list that is formatted only for a problem: (parent, field name or key or index, definition of a field).
+# A path as a linked list, formatted only on error: (parent, field name or key or index, definition of a field).
 _Place = tuple[Any, str | int, str] | None
 
 
@@ -280,7 +280,7 @@ def _scalar_message(value: Any, code: str) -> str:
 
 
 def _base64_message(text: str) -> str:
-    """Go's complaint names the first byte that cannot be decoded."""
+    """Go's base64 error, which gives the offset of the first invalid byte."""
     packed = text.replace("\n", "").replace("\r", "")
     try:
         base64.b64decode(packed, validate=True)
@@ -388,7 +388,7 @@ def decode_error(kind: str, version: str, problems: list[Problem]) -> ApiError |
 
 
 def clean(obj: Object, name: str) -> Object:
-    """What is left of a manifest once a server has decoded it: no unknown fields, nulls or empty lists, canonical quantities and times.
+    """A manifest as the apiserver decodes it: without unknown fields, nulls or empty lists, and with canonical quantities and times.
 
     The object itself when there is nothing to change; its types must be right (see ``check``).
     """
@@ -397,14 +397,14 @@ def clean(obj: Object, name: str) -> Object:
 
 
 def _is_nothing(value: Any, at: Field, name: str, owner: Definition) -> bool:
-    """Whether a field says nothing once Go has decoded and stored it: null, or a zero that is left out."""
+    """Whether a field disappears when Go decodes and stores it: null, or a zero value with ``omitempty``."""
     if value is None:
         return True
     if at.code in "ilb":
         return name in omitted_zeros(owner.name)
     if value == "" and at.code == "s":  # empty bytes are stored, though not served: protobuf tells them from nil
         return name not in owner.required and name not in text_pointers(owner.name)
-    return at.code in "am" and not value and isinstance(value, (list, dict)) and name != "managedFields"  # [] asks to forget them
+    return at.code in "am" and not value and isinstance(value, (list, dict)) and name != "managedFields"  # [] resets managedFields
 
 
 def _clean(value: Any, at: Field) -> Any:
@@ -443,7 +443,7 @@ def _clean(value: Any, at: Field) -> Any:
 
 
 def _element(value: Any, at: Field) -> Any:
-    """An element of a list or map: null is Go's zero value there, since the element itself does not go away."""
+    """Clean an element of a list or map. A null element becomes Go's zero value."""
     known = definition(at.ref) if at.code == "@" else None
     if known is not None and known.fields and not known.is_custom:
         return _with_required_strings(_clean(value or {}, at), known)
@@ -459,7 +459,7 @@ def _with_required_strings(item: Object, known: Definition) -> Object:
 
 
 def _clean_custom(value: Any, known: Definition) -> Any:
-    """A custom resource keeps everything that its definition names, empty or not; null is its defaults' business."""
+    """Prune a custom resource. Declared fields are kept even if empty; nulls are handled by defaulting."""
     if not isinstance(value, dict):
         return value
     fields = known.fields

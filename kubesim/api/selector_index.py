@@ -1,7 +1,7 @@
-"""Which of many selectors match some labels, without asking each of them.
+"""An index that finds the selectors matching a set of labels without testing them all.
 
-Nearly every selector is about one workload and demands labels with one value each. It is filed under the one that the fewest others are
-filed under, and is asked only about objects that have it. So one more Service, budget or affinity term costs the Pods of others nothing.
+Most selectors require exact label values. Each is indexed under its least used label pair and tested only against objects that have that
+pair. An additional Service, PodDisruptionBudget or affinity term therefore costs unrelated Pods nothing.
 """
 
 from collections.abc import Collection, Hashable, Sequence
@@ -14,7 +14,7 @@ Pair = tuple[str, str] | None  # a label that a selector demands; None if it dem
 
 
 class SelectorIndex(Generic[Key]):
-    """Selectors by key. ``selectors`` is for reading.
+    """Selectors by key. Treat ``selectors`` as read-only.
 
     >>> from kubesim.api.selectors import parse
     >>> index = SelectorIndex()
@@ -29,11 +29,11 @@ class SelectorIndex(Generic[Key]):
     def __init__(self) -> None:
         self.selectors: dict[Key, Selector] = {}
         self._places: dict[Key, tuple[tuple[str | None, Pair, int], ...]] = {}
-        self._buckets: dict[str | None, dict[Pair, dict[int, Key]]] = {}  # by namespace (None: any), label, and the number of the ``set``
+        self._buckets: dict[str | None, dict[Pair, dict[int, Key]]] = {}  # by namespace (None: any), label pair and insertion number
         self._set_count = 0
 
     def set(self, key: Key, selector: Selector, namespaces: Collection[str] | None) -> None:
-        """Have a selector for the objects of some namespaces (None: of all), in place of the one that the key had."""
+        """Add or replace the selector for a key, limited to some namespaces (None: all)."""
         self.remove(key)
         self._set_count += 1
         self.selectors[key] = selector
@@ -58,7 +58,7 @@ class SelectorIndex(Generic[Key]):
                 del self._buckets[namespace]
 
     def selecting(self, namespace: str, labels: Labels) -> tuple[Key, ...]:
-        """The keys of those that match, in the order in which they were set. O(labels + selectors that are filed under one of them)."""
+        """The keys of the matching selectors, in insertion order. O(labels + selectors indexed under those labels)."""
         candidates = self.candidates(namespace, labels)
         found = []
         for number in sorted(candidates) if len(candidates) > 1 else candidates:
@@ -67,7 +67,7 @@ class SelectorIndex(Generic[Key]):
         return tuple(found)
 
     def candidates(self, namespace: str, labels: Labels) -> dict[int, Key]:
-        """The keys of the selectors that may match, by the number of their ``set``."""
+        """The keys of the selectors that may match, by insertion number."""
         found: dict[int, Key] = {}
         for buckets in (self._buckets.get(namespace), self._buckets.get(None)):
             if buckets:

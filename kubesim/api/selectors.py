@@ -51,7 +51,7 @@ class Selector:
 
     @property
     def pairs(self) -> list[tuple[str, str]]:
-        """Labels that everything has that it selects, each with its value."""
+        """The label pairs that every matching object must have."""
         return [(key, values[0]) for key, operator, values in self.requirements or () if _is_exact(operator, values)]
 
     def __str__(self) -> str:
@@ -81,7 +81,7 @@ def _nothing(_: Labels) -> bool:
 
 
 def _compile(requirements: tuple[Requirement, ...] | None) -> Matcher:
-    """One closure for the whole selector; exact terms, by far the most, are one pass over pairs."""
+    """Compile a selector into one closure. Equality terms, the common case, are checked in a single pass."""
     if requirements is None:
         return _nothing
     pairs, rest = set(), []
@@ -371,7 +371,7 @@ _ESCAPED = "\\,="
 
 
 def _unescape(text: str) -> str:
-    """The value that is meant. Upstream shows a character that should have been escaped by its number."""
+    """Unescape a field selector value. Upstream's error shows an unescaped character as its code point."""
     if not any(character in text for character in _ESCAPED):
         return text
     out: list[str] = []
@@ -389,7 +389,7 @@ def _unescape(text: str) -> str:
 
 @lru_cache(_MEMO_MAX)
 def parse_fields(text: str) -> tuple[FieldRequirement, ...]:
-    """Split a field selector into terms (an AND); whether a field exists for a kind is the kind's business.
+    """Split a field selector into ANDed terms. The caller checks that the kind supports the fields.
 
     Raises:
         ValueError: with upstream's message.

@@ -1,4 +1,4 @@
-"""How a simulated storage driver behaves, said by annotations of its CSIDriver; one without them has room without end and never fails.
+"""The behaviour of a simulated CSI driver, set by annotations on its CSIDriver. By default it has unlimited capacity and never fails.
 
 ============================  ===================================================================================================
 kubesim.dev/...               meaning
@@ -24,7 +24,8 @@ DRIVERS = "csidrivers.storage.k8s.io"
 CSI_NODES, CAPACITIES = "csinodes.storage.k8s.io", "csistoragecapacities.storage.k8s.io"
 PREFIX = "kubesim.dev/"
 TOPOLOGY_KEY = f"{PREFIX}topology-key"  # on a StorageClass it takes the place of the driver's
-TOTAL, SHARED_BY = f"{PREFIX}capacity", f"{PREFIX}shared-by"  # on a given CSIStorageCapacity: its size when empty, and the classes in it
+# On a user-supplied CSIStorageCapacity: its total size, and the classes that share it.
+TOTAL, SHARED_BY = f"{PREFIX}capacity", f"{PREFIX}shared-by"
 TIMES_NS = {
     "provision": 500 * MILLISECOND,
     "attach": 300 * MILLISECOND,
@@ -37,7 +38,7 @@ VOLUMES_MAX = 2**31 - 1
 
 
 class StorageDriver(NamedTuple):
-    """What a driver can do. ``errors`` are the texts of operations that fail."""
+    """The settings of a driver. ``errors`` holds the message of each operation that fails."""
 
     capacity_bytes: int | None = None
     topology_key: str = ""
@@ -47,7 +48,7 @@ class StorageDriver(NamedTuple):
 
     @property
     def is_particular(self) -> bool:
-        """Whether nodes have to know something about it."""
+        """Whether the driver has non-default settings that affect nodes."""
         return bool(self.topology_key) or self.volumes_per_node is not None
 
 
@@ -100,7 +101,7 @@ DEFAULT = StorageDriver()
 
 
 def storage_driver(driver: Object | None) -> StorageDriver:
-    """What a CSIDriver says of itself; what is not understood counts as not said. None is a driver that nobody has described."""
+    """Read a CSIDriver's annotations, ignoring invalid values. None gives the default driver."""
     return DEFAULT if driver is None else _read_once(driver)[0]
 
 
@@ -111,5 +112,5 @@ def finest_key(keys: Iterable[str], values: Mapping[str, int]) -> str:
 
 
 def check(driver: Object) -> Sequence[tuple[str, str]]:
-    """What is wrong with the annotations: (path, sentence)."""
+    """Validate the annotations. Errors are (path, message) pairs."""
     return _read(driver)[1]

@@ -1,8 +1,8 @@
-"""Values that upstream keeps as the bytes they came in (runtime.RawExtension): two are equal when their texts are.
+"""Fields that upstream stores as raw bytes (runtime.RawExtension) and compares byte by byte.
 
-A client that sends ``{"a": 1}`` with a space gets ``{"a":1}`` back, for encoders pack it; but a rule that such a field may not change
-compares what was stored. A patch packs everything it does not touch, so it changes a text that had spaces: upstream refuses to
-label a ControllerRevision that came with spaces, and so do we.
+A client that sends ``{"a": 1}`` gets ``{"a":1}`` back, because encoders compact JSON, but immutability checks compare the stored bytes. A
+patch compacts the whole object, and so changes a field that had whitespace. Like upstream, kubesim therefore rejects a label patch on a
+ControllerRevision whose data was sent with whitespace.
 """
 
 from collections.abc import Iterable
@@ -19,7 +19,7 @@ def _refuse(self: Any, *arguments: Any, **named: Any) -> NoReturn:
 
 
 class Verbatim(dict[str, Any]):
-    """An object that remembers its text. Read-only; a copy of it is an ordinary dict."""
+    """A dict that keeps its raw JSON. Read-only; a copy is an ordinary dict."""
 
     __slots__ = ("text",)
     __setitem__ = __delitem__ = __ior__ = _refuse
@@ -31,12 +31,12 @@ class Verbatim(dict[str, Any]):
 
 
 def text_of(value: Any) -> str:
-    """The text of a value: as it came, or packed."""
+    """The raw JSON of a value if it was kept, else its compact encoding."""
     return value.text if isinstance(value, Verbatim) else orjson.dumps(value).decode()
 
 
 def remembered(obj: Object, raw: bytes, names: Iterable[str]) -> Object:
-    """An object just read from ``raw``, whose members ``names`` remember their texts where these are not packed."""
+    """Attach the JSON from ``raw`` to the members ``names`` of a newly decoded object, where it is not compact."""
     for name in names:
         value = obj.get(name)
         if isinstance(value, dict):
@@ -47,7 +47,7 @@ def remembered(obj: Object, raw: bytes, names: Iterable[str]) -> Object:
 
 
 def packed(obj: Object, names: Iterable[str]) -> Object:
-    """An object as a patch leaves it: without the texts of its members."""
+    """Drop the raw JSON of an object's members, as a patch does."""
     for name in names:
         if isinstance(obj.get(name), Verbatim):
             obj = {**obj, name: {**obj[name]}}

@@ -1,7 +1,7 @@
-"""Kinds that are served in a second version or group: the stored object shown otherwise, and bodies turned back.
+"""Conversion for kinds that are served in a second version or group.
 
-Events are stored as core/v1 and autoscalers as autoscaling/v2; events.k8s.io/v1 and autoscaling/v1 are views of the same objects. What v1
-of the autoscaler has no field for travels in its annotations, as upstream does it. A patch is applied to the shown object.
+Events are stored as core/v1 and HorizontalPodAutoscalers as autoscaling/v2; events.k8s.io/v1 and autoscaling/v1 are views of the same
+objects. Fields that autoscaling/v1 lacks round-trip through annotations, as in upstream. A patch applies to the served version.
 
 Upstream: pkg/apis/core/v1, pkg/apis/events/v1 and pkg/apis/autoscaling/v1 (conversion.go).
 """
@@ -41,16 +41,16 @@ class View:
     resource: str
     shown: Callable[[Object], Object]
     stored: Callable[[Object], Object]
-    field_names: Mapping[str, str]  # of field selectors: shown -> stored; others are not known
+    field_names: Mapping[str, str]  # for field selectors: served name -> stored name; others are rejected
     is_renamed: bool = False  # the two differ in their apiVersion only
 
     @property
     def options(self) -> Object:
-        """What the verbs want to know of a write in this version."""
+        """The write options that request handlers need for this version."""
         return {"apiVersion": self.kind.api_version} if self.is_renamed or not self.kind.is_custom else {}
 
     def takes(self, patch_type: str) -> bool:
-        """Whether a patch of the shown object, with the stored one's apiVersion, is one of the stored object as well."""
+        """Whether a patch for this version also applies to the stored object once its apiVersion is replaced."""
         return self.is_renamed or patch_type == "apply"
 
     def shown_list(self, answer: Object) -> Object:
@@ -59,7 +59,7 @@ class View:
         return {**answer, "apiVersion": self.kind.api_version, "items": items}
 
     def field_selector(self, text: str) -> str:
-        """A field selector in the words of the stored kind. Raises ApiError 400."""
+        """Translate a field selector to the stored kind's field names. Raises ApiError 400."""
         if not text or not self.field_names:
             return text
         try:

@@ -53,7 +53,7 @@ def _roots(parser: Any) -> Iterator[Any]:
 
 
 def _go_message(error: yaml.MarkedYAMLError) -> str:
-    """How go-yaml v2 words it: the first line that is not the first, and one more for its scanner (decode.go, fail)."""
+    """The message of go-yaml v2: it uses the first non-zero line number, plus one for scanner errors (decode.go, fail)."""
     line = next((mark.line for mark in (error.context_mark, error.problem_mark) if mark is not None and mark.line), 0)
     if line and isinstance(error, yaml.scanner.ScannerError):
         line += 1
@@ -185,7 +185,7 @@ def _twice(twice: dict[str, int], lines: dict[str, int]) -> str:
 
 
 class _Lines:
-    """The lines of the values in a text, read as far as they are asked for."""
+    """Lazily computed line numbers of the values in a YAML string."""
 
     def __init__(self, text: str) -> None:
         self._text = text

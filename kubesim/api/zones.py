@@ -1,6 +1,6 @@
-"""Time zones by name, from the ``tzdata`` package, so that every machine has the same ones; from the system where it is not installed.
+"""Time zones from the ``tzdata`` package, so that results are the same on every machine. The fallback is the system's database.
 
-UTC needs neither. Times are seconds since the Unix epoch. Calendars only: nothing here asks what time it is.
+UTC needs neither. Times are seconds since the Unix epoch. Nothing here reads the clock.
 """
 
 from datetime import UTC, datetime, tzinfo
@@ -13,7 +13,7 @@ Zone = tzinfo
 
 @lru_cache(256)
 def zone(name: str) -> tzinfo:
-    """The zone of an IANA name, UTC for an empty one. Raises ValueError with Go's words for an unknown one."""
+    """The zone of an IANA name, or UTC for an empty name. Raises ValueError with Go's message for an unknown name."""
     if name in ("", "UTC"):
         return UTC
     parts = name.split("/")

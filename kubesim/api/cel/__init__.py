@@ -1,11 +1,10 @@
-"""CEL, the expression language of device selectors, CRD validation and admission policies; a room-neutral part of the vocabulary.
+"""CEL, the expression language of device selectors, CRD validation rules and admission policies.
 
     program = cel.compile_expression('device.attributes["gpu.example.com"].memory >= 8', ["device"])
     program.evaluate({"device": {...}})          # JSON-shaped values in, a value out; CelError with cel-go's words
 
-Rejected: the libraries of PyPI. Google's binding of cel-cpp has no values of one's own (quantity, semver are "unimplemented"), and its
-errors read otherwise than cel-go's, which are part of messages here; the pure ones need re2 and a grammar engine. Google's is the oracle of
-the tests where it is installed.
+The PyPI libraries do not fit. Google's cel-cpp binding has no custom types (quantity, semver), and its error messages differ from cel-go's,
+which appear in API errors. The pure Python ones need re2 and a parser generator. Tests compare against Google's binding if it is installed.
 """
 
 from kubesim.api.cel.errors import CelError, CompileError

@@ -1,6 +1,6 @@
-"""``authorizer`` in expressions: may the user of the request, or another one, do something else?
+"""The CEL ``authorizer`` library: authorization checks from within an expression.
 
-The question is a record that methods complete; ``check`` asks whoever decides. Upstream: apiserver/pkg/cel/library/authz.go.
+Chained methods build the request attributes, and ``check`` passes them to the authorizer.
 """
 
 from collections.abc import Callable, Mapping
@@ -14,7 +14,7 @@ Decide = Callable[[User, Mapping[str, str]], "Decision"]
 
 
 class Decision(NamedTuple):
-    """What was decided, and why."""
+    """An authorization decision and its reason."""
 
     allowed: bool
     reason: str = ""
@@ -22,7 +22,7 @@ class Decision(NamedTuple):
 
 
 class Authorizer(NamedTuple):
-    """Who is asked, and about whom; ``resource`` are the facts of the request itself."""
+    """The authorizer and the user to check. ``resource`` holds the attributes of the request being admitted."""
 
     decide: Decide
     user: User
@@ -30,7 +30,7 @@ class Authorizer(NamedTuple):
 
 
 class Question(NamedTuple):
-    """A question in the making: a path, or group, resource, subresource, namespace and name."""
+    """The attributes of a check being built: a path, or group, resource, subresource, namespace and name."""
 
     authorizer: Authorizer
     facts: Mapping[str, str]

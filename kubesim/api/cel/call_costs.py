@@ -13,7 +13,7 @@ from kubesim.api.cel.sizes import FREE, LIMIT, ONE, Range, Sized, exactly
 from kubesim.api.cel.types import BYTES, STRING, Type
 
 FORMAT_SIZE_MAX, FORMAT_PATTERN_SIZE_MAX = 64, 128
-OWN_SUM = frozenset(("logical_and", "logical_or", "conditional"))  # whose charge already holds the arguments
+OWN_SUM = frozenset(("logical_and", "logical_or", "conditional"))  # their cost already includes the arguments
 COMPARED = frozenset((
     "equals", "not_equals", "less_string", "greater_string", "less_equals_string", "greater_equals_string", "less_bytes", "greater_bytes",
     "less_equals_bytes", "greater_equals_bytes",
@@ -23,7 +23,7 @@ COMPARED_AT_ONCE = ("net.", "kubernetes.Quantity", "kubernetes.Semver", "kuberne
 
 
 class Call(NamedTuple):
-    """One overload of a call. ``item`` is the type and size of the items of its receiver, if that has any."""
+    """One overload of a call. ``item`` is the element type and size of the receiver, if it is a container."""
 
     function: str
     overload: str
@@ -40,7 +40,7 @@ class Call(NamedTuple):
 
 
 def call_cost(call: Call) -> Sized:
-    """What upstream charges; one if it has no formula."""
+    """The estimated cost of a call by upstream's formula, or 1 if there is none."""
     library = _function(call) if call.target is None else _method(call, call.target.known)
     return _list_extension(call) or library or _standard(call) or Sized(ONE, None)
 
@@ -127,7 +127,7 @@ def _entries_of_both(one: Sized, other: Sized) -> tuple[Range, Range] | None:
 
 
 def _standard(call: Call) -> Sized | None:
-    """What cel-go charges for its own functions, where it is more than one."""
+    """cel-go's cost for the standard functions that cost more than 1."""
     overload, target, given = call.overload, call.target, call.given
     if overload in COMPARED:
         most = min(given[0].known.most, given[1].known.most)
@@ -165,7 +165,7 @@ def _standard(call: Call) -> Sized | None:
 
 
 def _replaced(size: Range, old: Range, new: Range) -> Range:
-    """The size of a text after ``replace``."""
+    """The size of a string after ``replace``."""
     if old.least == 0:
         most, kept_most = min(size.most + 1, LIMIT), size.most
     elif new.most <= old.least:

@@ -1,6 +1,7 @@
-"""What an evaluation costs while it runs, in upstream's units, and the limits: one of each evaluation, one of all that belong together.
+"""Runtime cost of CEL calls in upstream's units, with the per-expression limit and the per-object budget.
 
-A call is charged by the sizes of its arguments, everything else by ``evaluation``. ``cost`` estimates the same before anything runs.
+The cost of a call depends on the sizes of its arguments. ``evaluation`` counts all other nodes; ``cost`` is the static estimate.
+
 Upstream: cel-go interpreter/runtimecost.go, apiserver/pkg/cel/library/cost.go, apiserver/pkg/apis/cel/config.go.
 """
 
@@ -12,10 +13,10 @@ from typing import Any
 from kubesim.api.cel.network import Address, Network
 from kubesim.api.cel.operators import is_number
 
-TRAVERSAL, REGEX = 0.1, 0.25  # per character of a text, of a pattern
-LIST_BASE, MAP_BASE, STRUCT_BASE = 10, 30, 40  # for making one
-CHECK = 350_000  # for asking the authorizer
-REQUIREMENT = LIST_BASE + STRUCT_BASE  # of a selector, which has one in two characters
+TRAVERSAL, REGEX = 0.1, 0.25  # per character of a string, and of a pattern
+LIST_BASE, MAP_BASE, STRUCT_BASE = 10, 30, 40  # base cost of construction
+CHECK = 350_000  # cost of an authorizer check
+REQUIREMENT = LIST_BASE + STRUCT_BASE  # per selector requirement, assumed to be one for every two characters
 SETS = {"sets.contains": 1, "sets.intersects": 1, "sets.equivalent": 2}  # passes over all pairs
 CALL_COST_MAX, COST_MAX, CONDITIONS_COST_MAX = 1_000_000, 10_000_000, 2_500_000
 CANCELLED = "operation cancelled: actual cost limit exceeded"
@@ -23,18 +24,18 @@ Charge = Callable[..., int]
 
 
 class Cancelled(Exception):
-    """An evaluation costs more than it may; no operator of an expression can look past that."""
+    """An evaluation exceeded the per-expression cost limit. Logical operators cannot suppress this error."""
 
 
 class OutOfBudget(Exception):
-    """Evaluations cost more together than they may."""
+    """The evaluations together exceeded their shared cost budget."""
 
     def __init__(self) -> None:
         super().__init__("validation failed due to running out of cost budget, no further validation rules will be run")
 
 
 class Budget:
-    """What the evaluations about one object may still cost."""
+    """The remaining cost budget for all evaluations on one object."""
 
     __slots__ = ("left",)
 
@@ -42,7 +43,7 @@ class Budget:
         self.left = cost_max
 
     def take(self, cost: int) -> None:
-        """Pay for an evaluation. Raises OutOfBudget."""
+        """Deduct the cost of an evaluation. Raises OutOfBudget."""
         self.left -= cost
         if self.left < 0:
             raise OutOfBudget
@@ -57,7 +58,7 @@ def _size(value: Any) -> int:
 
 
 def _passed(size: int) -> int:
-    """For going through so many characters."""
+    """The cost of traversing this many characters."""
     return math.ceil(size * TRAVERSAL)
 
 
@@ -70,7 +71,7 @@ def _twice(value: Any, *_: Any) -> int:
 
 
 def _all_of(value: Any, *_: Any) -> int:
-    """For looking at everything inside a value."""
+    """The cost of traversing a value recursively."""
     if isinstance(value, str | bytes):
         return int(len(value.encode() if isinstance(value, str) else value) * TRAVERSAL)
     if isinstance(value, list):
@@ -109,7 +110,7 @@ def _allocated(size: float) -> int:
 
 
 def _paired(values: Any, keys: Any = None) -> int:
-    """For comparing every item with every other."""
+    """The cost of comparing all pairs of items."""
     keys = values if keys is None else keys
     return _allocated(len(keys) ** 2 * (2 + TRAVERSAL * (bool(keys) and isinstance(keys[0], str | bytes))))
 

@@ -1,6 +1,6 @@
-"""Types of a parsed expression: every node gets its type, every call the overloads that fit; what does not fit is told in cel-go's words.
+"""The CEL type checker: assigns a type to each node and the matching overloads to each call.
 
-All errors of an expression are found, in the order of their places. Upstream: cel-go checker/checker.go and errors.go.
+All errors are reported, in source order and with cel-go's messages.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -33,18 +33,18 @@ Fields = Callable[[Type, str], Type | None]
 Names = Mapping[str, Type]
 AUTHORIZER = "kubernetes.authorization.Authorizer"
 REQUEST_RESOURCE = Type("kubernetes.authorization.ResourceCheck")
-OPEN = Type("E")  # of the items of an empty list or map: whatever they meet
+OPEN = Type("E")  # element type of an empty list or map: unifies with any type
 LITERALS: tuple[tuple[type, Type], ...] = ((bool, BOOL), (UInt, UINT), (int, INT), (float, DOUBLE), (str, STRING), (bytes, BYTES))
 
 
 class Checked(NamedTuple):
-    """A checked expression: types and overloads by the identity of its nodes, which ``root`` keeps alive."""
+    """A type-checked expression. Types and overloads are keyed by ``id(node)``; ``root`` keeps the nodes alive."""
 
     root: Node
     type: Type
     types: Mapping[int, Type]
     overloads: Mapping[int, tuple[str, ...]]
-    names: frozenset[str]  # the variables that it names
+    names: frozenset[str]  # the variables that it references
 
 
 def check(source: str, variables: Names, fields: Fields, has_bind: bool = False) -> Checked:
@@ -64,7 +64,7 @@ def check(source: str, variables: Names, fields: Fields, has_bind: bool = False)
 
 
 def joined(errors: Sequence[CompileError]) -> CompileError:
-    """Several errors as one."""
+    """Combine several errors into one."""
     whole = CompileError("", 0, "")
     whole.args = ("\n".join(str(error) for error in errors),)
     return whole
@@ -192,7 +192,7 @@ class _Checker:
         return self._fail(node, f"expected type '{before}' but found '{found}'")
 
     def _struct(self, node: Node, names: Names) -> Type:
-        """An object made here; ``names`` holds the types that may be made, by the first word of their names."""
+        """Check an object literal. ``names`` holds the constructible types, keyed by the first segment of their names."""
         name, given = node.parts
         made = Type("object", (), name)
         is_known = names.get(name.partition(".")[0], DYN).name == "type"
@@ -277,7 +277,7 @@ class _Checker:
         return self._predicate(node, "_?_:_", [found[0], whole, whole], whole) if len(found) == 2 else whole
 
     def _predicate(self, node: Node, function: str, given: list[Type], result: Type) -> Type:
-        """The call that a macro hides, whose types have to fit."""
+        """Type-check the implicit call that a macro expands to."""
         found = self._resolved(node, function, FUNCTION_OVERLOADS[function], given, False)
         self.overloads.pop(id(node), None)
         return ERROR if found == ERROR else result

@@ -1,4 +1,4 @@
-"""Conversions between types, by the names of the types. Upstream: cel-spec langdef.md."""
+"""CEL's type conversion functions, such as ``int()`` and ``string()``."""
 
 import re
 from contextlib import suppress

@@ -1,6 +1,7 @@
-"""What an expression can cost at most, before it runs: upstream's arithmetic over the checked tree, to the unit.
+"""Static cost estimation of a type-checked CEL expression, with exactly upstream's results.
 
-Macros are charged as the loops that cel-go makes of them; the formulas stand beside.
+Macros cost as much as the comprehensions that cel-go expands them to. Comments give the expansions.
+
 Upstream: cel-go checker/cost.go.
 """
 
@@ -19,7 +20,7 @@ Locals = dict[str, Sized]
 
 
 def estimate(checked: Checked, size_of: SizeOf) -> Range:
-    """The cost of an expression; ``size_of(path)`` tells how large the value at a path of the schema can be, None if it does not know."""
+    """Estimate an expression's cost. ``size_of(path)`` returns the size bounds of a schema path, or None if unknown."""
     return _Coster(checked, size_of).sized(checked.root, {}).cost
 
 
@@ -114,7 +115,7 @@ class _Coster:
 
     def _call(self, node: Node, local: Locals) -> Sized:
         function, receiver, arguments = node.parts
-        if receiver is not None and id(receiver) not in self._checked.types:  # the word in front of a function's name
+        if receiver is not None and id(receiver) not in self._checked.types:  # a function namespace, not a value
             function, receiver = f"{receiver.parts[0]}.{function}", None
         given = [self.sized(each, local) for each in arguments]
         if function == "dyn" and receiver is None:
@@ -151,7 +152,7 @@ class _Coster:
         first = found[0].cost
         count = container.size if container.size is not None else UNKNOWN
         if macro in ("all", "exists"):
-            # @not_strictly_false(accu), with a negation for exists; then accu && predicate, of which the least is the accumulator alone
+            # @not_strictly_false(accu), negated for exists; then accu && predicate, which costs at least the accumulator
             loop = Range(2, 2) if macro == "all" else Range(3, 3)
             each = loop.plus(Range(1, min(1 + first.most, LIMIT)))
             return Sized(container.cost.plus(ONE).plus(count.times(each)), ONE)

@@ -1,4 +1,4 @@
-"""The overloads of CEL's functions: which types they take and give, and the name under which each is charged.
+"""The overloads of CEL's functions: argument types, result type, and the overload ID used for cost lookup.
 
 ``name: id (types) type; ...`` for functions, ``.name:`` for methods, whose first type is the receiver's. Upstream: cel-go
 common/stdlib/standard.go and ext, apiserver/pkg/cel/library.
@@ -173,7 +173,7 @@ _CHARGED = {"int": "int64", "uint": "uint64"}
 
 
 def _comparisons(name: str) -> tuple[Overload, ...]:
-    """The overloads of an order: equal types, and numbers of any two."""
+    """The overloads of an ordering operator: two values of one type, or any two numeric types."""
     pairs = [(each, each) for each in _ORDERED] + [(one, other) for one in _NUMBERS for other in _NUMBERS if one != other]
     return tuple(
         Overload(
@@ -189,7 +189,7 @@ _SHORT_NAME = re.compile(r"\bquantity\b|\bsemver\b|\bauthz\.")
 
 
 def _typed(text: str) -> Type:
-    """A type of the table, its short names written out."""
+    """Parse a type from the table, expanding its abbreviations."""
     return parse_type(_SHORT_NAME.sub(lambda match: _SHORT[match[0]], text))
 
 
@@ -227,7 +227,7 @@ def _read() -> tuple[dict[str, tuple[Overload, ...]], dict[str, tuple[Overload, 
 FUNCTION_OVERLOADS: Mapping[str, tuple[Overload, ...]]
 METHOD_OVERLOADS: Mapping[str, tuple[Overload, ...]]
 FUNCTION_OVERLOADS, METHOD_OVERLOADS = _read()
-OPERATORS = {  # how messages call them
+OPERATORS = {  # their names in error messages
     "!_": "!_", "-_": "-_", "in": "@in", "_?_:_": "_?_:_", "&&": "_&&_", "||": "_||_",
     **{sign: f"_{sign}_" for sign in ("==", "!=", "<", "<=", ">", ">=", "+", "-", "*", "/", "%")},
 }  # fmt: skip

@@ -1,12 +1,12 @@
-"""What can go wrong with an expression: before it runs, with the place in cel-go's form, or while it runs."""
+"""CEL's compile-time and runtime errors."""
 
 
 class CelError(ValueError):
-    """An evaluation that has no value, with cel-go's words: "no such key: x", "divide by zero"."""
+    """A runtime error with cel-go's message, such as "no such key: x" or "divide by zero"."""
 
 
 class CompileError(ValueError):
-    """An expression that means nothing: syntax, an unknown name. The text is cel-go's: place, reason, and the line with a caret."""
+    """An invalid expression. The message has cel-go's format: position, reason, and the source line with a caret."""
 
     def __init__(self, source: str, position: int, reason: str) -> None:
         before = source[:position]

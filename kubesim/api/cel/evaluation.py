@@ -1,8 +1,8 @@
-"""A tree made into Python closures: ``(scope) -> value``. Errors of ``&&``, ``||``, ``all`` and ``exists`` count only where they decide.
+"""Compile a CEL syntax tree into Python closures of the form ``(scope) -> value``.
 
-A name that is neither a variable nor a function known here is a CompileError; types are looked at when values meet. Every closure adds what
-it costs to the counter that the scope has under ``""``, as cel-go counts: a name or a member is one, what is constant is worked out
-beforehand and free, a macro is charged as the loop that cel-go makes of it.
+``&&``, ``||``, ``all`` and ``exists`` ignore an error if another operand determines the result. An unknown variable or function is a
+CompileError; types are checked at run time. Each closure adds its cost to the counter in ``scope[""]``, by cel-go's rules: an identifier or
+field access costs 1, constants are folded and free, and a macro costs as much as its expansion.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -27,8 +27,8 @@ TYPES = {
         "google.protobuf.Duration", "google.protobuf.Timestamp", "net.IP", "net.CIDR",
     )
 }  # fmt: skip
-NAMESPACED = ("optional", "strings", "math", "base64", "sets", "lists", "format", "ip", "jsonpatch")  # words in front of a function's name
-OBJECT, PATCH = "Object", "JSONPatch"  # the types that expressions may make, of mutating policies
+NAMESPACED = ("optional", "strings", "math", "base64", "sets", "lists", "format", "ip", "jsonpatch")  # function namespaces
+OBJECT, PATCH = "Object", "JSONPatch"  # the types that mutating policies may construct
 CONVERSIONS = frozenset(("bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "uint"))
 
 
@@ -42,7 +42,7 @@ class Program:
         self._run = run
 
     def evaluate(self, bindings: Mapping[str, Any], budget: Budget | None = None) -> Any:
-        """The value with these variables; JSON-shaped values go in as they are. Raises OutOfBudget when the budget is spent."""
+        """Evaluate with these variables, which may be plain JSON values. Raises OutOfBudget when the budget is spent."""
         spent = [0]
         try:
             value = self._run({**bindings, "": spent})
@@ -100,7 +100,7 @@ class _Compiler:
         try:
             value = run({"": [0]})
         except CelError:
-            return run  # it says so when it is evaluated
+            return run  # the error is raised at evaluation
         return lambda scope: value
 
     def _literal(self, node: Node, names: frozenset[str]) -> Closure:
@@ -109,7 +109,7 @@ class _Compiler:
             raise CompileError(self._source, node.position, "invalid int literal")
         return lambda scope: value
 
-    # ---- names and members: a chain of them is one attribute, which costs one (``own``) beside its members ---------------------
+    # ---- identifiers and field access: a chain is one attribute, which costs 1 (``own``) plus its members ----
 
     def _name(self, node: Node, names: frozenset[str]) -> Closure:
         name = node.parts[0]
@@ -126,7 +126,7 @@ class _Compiler:
         raise CompileError(self._source, node.position, f"undeclared reference to '{name}' (in container '')")
 
     def _attribute(self, node: Node, names: frozenset[str], own: int) -> tuple[Closure, int]:
-        """What gives a value whose members are wanted, and what is still to be paid for the attribute."""
+        """Compile the operand of a field access. Returns its closure and the attribute cost not yet counted."""
         if node.kind == "name" and node.parts[0] in names:
             return itemgetter(node.parts[0]), own
         if node.kind == "select":
@@ -289,7 +289,7 @@ def _present(value: Any) -> Sequence[Any]:
 
 
 def _optionally(get: Closure, cost: int, get_key: Closure) -> Closure:
-    """``a.?b`` and ``a[?b]``; what is not there costs nothing."""
+    """``a.?b`` and ``a[?b]``. An absent member costs nothing."""
 
     def find(scope: Scope) -> Optional:
         found = optional_member(get(scope), get_key(scope))
@@ -300,13 +300,13 @@ def _optionally(get: Closure, cost: int, get_key: Closure) -> Closure:
 
 
 def _is_set(node: Node) -> bool:
-    """Whether ``in`` asks about constants of one type, which cel-go looks up in a set."""
+    """Whether the right side of ``in`` is a list of constants of one type, which cel-go turns into a set lookup."""
     values = [item.parts[0] for item, _ in node.parts if item.kind == "literal"] if node.kind == "list" else []
     return bool(values) and len(values) == len(node.parts) and len(set(map(type, values))) == 1 and values[0] is not None
 
 
 def _application(apply: Callable[..., Any], parts: Sequence[Closure], charge: Callable[..., int] | None) -> Closure:
-    """A call. Of two arguments both are evaluated, and paid for with the call, whatever errors they have."""
+    """Compile a call. With two arguments, both are evaluated and the call is charged even if one of them fails."""
 
     def applied(scope: Scope, *values: Any) -> Any:
         try:
@@ -314,7 +314,7 @@ def _application(apply: Callable[..., Any], parts: Sequence[Closure], charge: Ca
             if charge is not None and scope[""][0] > CALL_COST_MAX:  # before the work is done
                 raise Cancelled
             return apply(*values)
-        except (TypeError, AttributeError, LookupError) as error:  # a number of arguments, or a type, that the function does not have
+        except (TypeError, AttributeError, LookupError) as error:  # wrong argument count or type
             raise CelError("no such overload") from error
         except CelError:
             raise
@@ -373,7 +373,7 @@ def _either(decides: bool, parts: Sequence[Closure]) -> Closure:
 
 
 def _otherwise(is_optional: bool, first: Closure, second: Closure) -> Closure:
-    """``or`` and ``orValue``: the second is looked at when the first has no value."""
+    """``or`` and ``orValue``: the second operand is evaluated only if the first is empty."""
 
     def choose(scope: Scope) -> Any:
         found = first(scope)

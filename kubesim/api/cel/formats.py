@@ -16,7 +16,7 @@ BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3
 
 
 class Format(NamedTuple):
-    """A check that returns its complaints, and the length of upstream's pattern, by which it is charged."""
+    """A validator that returns error messages, and the length of upstream's regex, which determines its cost."""
 
     check: Callable[[str], list[str]]
     pattern_size: int

@@ -1,4 +1,4 @@
-"""The tokens of CEL: numbers, texts with their escapes, names, operators. Specification: github.com/google/cel-spec, langdef.md."""
+"""The CEL lexer: numbers, strings, identifiers and operators. Specification: github.com/google/cel-spec, langdef.md."""
 
 import re
 from typing import Any, NamedTuple
@@ -59,7 +59,7 @@ def tokens(source: str) -> list[Token]:
 def _number(source: str, text: str, position: int) -> int:
     is_unsigned = text[-1] in "uU"
     value = int(text.rstrip("uU"), 16 if text[:2] in ("0x", "0X") else 10) if len(text) < 1000 else UINT_MAX + 1
-    if value > (UINT_MAX if is_unsigned else INT_MAX + 1):  # one more, for the negative one
+    if value > (UINT_MAX if is_unsigned else INT_MAX + 1):  # INT_MAX + 1 is valid after a minus sign
         raise CompileError(source, position, "invalid uint literal" if is_unsigned else "invalid int literal")
     return UInt(value) if is_unsigned else value
 

@@ -1,4 +1,4 @@
-"""The checks of literal arguments that upstream makes when it compiles. Upstream: cel-go cel/validator.go, ext/formatting.go."""
+"""Compile-time validation of literal arguments, as in upstream."""
 
 from collections.abc import Iterator, Mapping
 
@@ -11,7 +11,7 @@ from kubesim.api.cel.types import Type
 
 
 def literal_errors(call: Node, types: Mapping[int, Type]) -> Iterator[tuple[int, str]]:
-    """The place and reason of what is wrong with the literals of a call whose types fit."""
+    """The position and reason of each invalid literal argument of a well-typed call."""
     function, receiver, arguments = call.parts
     if function == "format" and receiver.kind == "literal" and arguments[0].kind == "list":
         given = [types[id(item)].name for item, _ in arguments[0].parts]

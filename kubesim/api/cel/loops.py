@@ -1,6 +1,7 @@
-"""The loops of expressions: ``all``, ``exists``, ``filter``, ``map`` and their like, and what cel-go counts for the loops it makes of them.
+"""CEL comprehensions (``all``, ``exists``, ``filter``, ``map`` and others), with cel-go's runtime costs.
 
-A loop goes through ``steps``: items of a list or keys of a map where it has one variable, pairs where it has two.
+A loop iterates over ``steps``: list items or map keys with one variable, pairs with two.
+
 Upstream: cel-go parser/macro.go, ext/comprehensions.go.
 """
 
@@ -19,7 +20,7 @@ APPEND = LIST_BASE + 2  # accumulator + [item]
 
 
 def comprehension(macro: str, get: Closure, variables: Sequence[str], inner: Sequence[Closure]) -> Closure:
-    """The closure of a loop over what ``get`` gives; ``inner`` are the expressions that know its variables."""
+    """Build the closure of a loop over the result of ``get``. ``inner`` are the expressions that use the loop variables."""
     if macro in ("optMap", "optFlatMap"):
         return _on_optional(get, variables[0], inner[0], macro == "optMap")
     run, first, last = _MACROS[macro], variables[0], variables[-1]
@@ -54,7 +55,7 @@ def _steps(values: Any, is_single: bool) -> Sequence[Any]:
 
 
 def _decide(decides: bool) -> Callable[..., bool]:
-    go_on = 3 if decides else 2  # @not_strictly_false(accumulator), of its negation for ``exists``; asked before every step
+    go_on = 3 if decides else 2  # @not_strictly_false(accumulator), negated for ``exists``; evaluated before every step
 
     def run(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> bool:
         error: CelError | None = None
@@ -139,7 +140,7 @@ _MACROS: dict[str, Callable[..., Any]] = {
 
 
 def _on_optional(get: Closure, name: str, run: Closure, wraps: bool) -> Closure:
-    """``of.hasValue() ? optional.of(cel.bind(name, of.value(), expression)) : optional.none()``: it pays for ``of`` twice."""
+    """``of.hasValue() ? optional.of(cel.bind(name, of.value(), expression)) : optional.none()``; ``of`` is charged twice."""
 
     def apply(scope: Scope) -> Any:
         spent = scope[""]

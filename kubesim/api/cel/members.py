@@ -1,4 +1,4 @@
-"""Fields, keys and items of values: ``a.b``, ``a[b]``, and the same asked for optionally."""
+"""Field, key and index access: ``a.b``, ``a[b]`` and their optional forms."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -34,7 +34,7 @@ def member(value: Any, key: Any) -> Any:
 
 
 def optional_member(value: Any, key: Any) -> Optional:
-    """The same as an optional value: NONE where there is no such key or item."""
+    """Like ``member``, but returns an optional: NONE if the key or index is missing."""
     if isinstance(value, Optional):
         return optional_member(value.values[0], key) if value.values else NONE
     if isinstance(value, Mapping):
@@ -45,7 +45,7 @@ def optional_member(value: Any, key: Any) -> Optional:
 
 
 def _find(value: Mapping[Any, Any], key: Any) -> Optional:
-    """A map's value; Python takes 1, 1.0 and True for one key, CEL not the last."""
+    """Look up a map key. Python treats 1, 1.0 and True as one key, but in CEL a bool is distinct."""
     if isinstance(key, list | dict) or key not in value:
         return NONE
     if isinstance(key, bool) or key in (0, 1):

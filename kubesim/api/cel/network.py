@@ -1,4 +1,4 @@
-"""Kubernetes' libraries of addresses and URLs. Upstream: apiserver/pkg/cel/library (ip.go, cidr.go, urls.go)."""
+"""The Kubernetes CEL libraries for IP addresses, CIDRs and URLs."""
 
 import ipaddress
 import re
@@ -144,7 +144,7 @@ def _parsed_url(text: str) -> Url:
 
 @function("isURL")
 def is_url(text: str) -> bool:
-    """Whether Go's ParseRequestURI accepts a text."""
+    """Whether Go's ParseRequestURI accepts a string."""
     return _url(text) is not None
 
 

@@ -15,7 +15,7 @@ def _same_kind(left: Any, right: Any) -> None:
 
 @function("+")
 def add(left: Any, right: Any) -> Any:
-    """``+``: numbers of one type, texts, lists, times."""
+    """``+`` for numbers of one type, strings, lists and times."""
     if is_number(left):
         _same_kind(left, right)
         return left + right if isinstance(left, float) else ranged(int(left) + int(right), left)

@@ -1,4 +1,4 @@
-"""CEL's grammar: text to a tree of nodes; macros become comprehensions.
+"""The CEL parser: builds a syntax tree and turns macros into comprehensions.
 
 Precedence, lowest first: ``?:``, ``||``, ``&&``, relations, ``+ -``, ``* / %``, ``! -``, members. Specification: cel-spec, langdef.md;
 macros with two variables as in cel-go's ext.TwoVarComprehensions.
@@ -31,7 +31,7 @@ class Node(NamedTuple):
 
 LEVELS = (("||",), ("&&",), ("<", "<=", ">", ">=", "==", "!=", "in"), ("+", "-"), ("*", "/", "%"))
 LEVEL_OF = {operator: level for level, operators in enumerate(LEVELS) for operator in operators}
-# macro -> (how many variables, how many expressions), each way it may be written
+# macro -> (number of variables, number of expressions) for each accepted form
 MACROS = {
     "all": ((1, 1), (2, 1)),
     "exists": ((1, 1), (2, 1)),
@@ -57,7 +57,7 @@ def parse(source: str) -> Node:
 
 
 def _height(root: Node) -> int:
-    """The nodes on the longest path. Chains of operators and fields are parsed in a loop, but every later pass recurses into them."""
+    """The depth of the tree. Chains of operators and fields are parsed iteratively, but every later pass recurses into them."""
     height = 0
     stack: list[tuple[tuple[Any, ...], int]] = [(root, 1)]
     while stack:
@@ -68,7 +68,7 @@ def _height(root: Node) -> int:
 
 
 def qualified(node: Node) -> str:
-    """``a.b.c`` of a chain of plain names, else nothing."""
+    """The dotted name ``a.b.c`` if the node is a chain of plain identifiers."""
     if node.kind == "name":
         return str(node.parts[0])
     if node.kind == "select" and not node.parts[2]:
@@ -132,7 +132,7 @@ class _Parser:
         return condition
 
     def _binary(self, lowest: int) -> Node:
-        """Operators of this level or a higher one, by climbing: nesting costs few frames."""
+        """Parse operators of this precedence or higher. Precedence climbing keeps the stack shallow."""
         left = self._unary()
         while True:
             token = self._next
@@ -210,7 +210,7 @@ class _Parser:
         return found
 
     def _call(self, receiver: Node | None, name: Token) -> Node:
-        position = self._expect("(").position  # where cel-go places a call, and what it makes of a macro
+        position = self._expect("(").position  # cel-go's position for a call or a macro expansion
         arguments = self._arguments(")")
         if receiver is None and name.value == "has" and len(arguments) == 1:
             if arguments[0].kind != "select" or arguments[0].parts[2]:

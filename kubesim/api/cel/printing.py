@@ -11,7 +11,7 @@ from kubesim.api.cel.values import Duration, Timestamp, type_of
 
 CLAUSE = re.compile(r"%(?:\.(\d{1,3}))?(.?)", re.DOTALL)
 SUPERSCRIPTS = str.maketrans("0123456789-", "⁰¹²³⁴⁵⁶⁷⁸⁹⁻", "+")
-ACCEPTED = {  # the types of each clause but %s, and the complaint about another
+ACCEPTED = {  # for each clause except %s: the accepted types, and the error for any other
     "d": (("int", "uint"), "decimal clause can only be used on integers"),
     "f": (("double", "string"), "fixed-point clause can only be used on doubles"),
     "e": (("double", "string"), "scientific clause can only be used on doubles"),
@@ -22,7 +22,7 @@ ACCEPTED = {  # the types of each clause but %s, and the complaint about another
 
 
 def check_clauses(template: str, types: list[str]) -> int:
-    """How many arguments a template uses. Raises CelError if it does not fit their types."""
+    """Return the number of arguments that a format string uses. Raises CelError if a clause does not match its type."""
     verbs = [verb for _, verb in CLAUSE.findall(template) if verb != "%"]
     for index, verb in enumerate(verbs):
         if index >= len(types):
@@ -56,7 +56,7 @@ def _clause(verb: str, precision: int, value: Any) -> str:
 
 
 def _nested(value: Any) -> str:
-    """A value as it stands in a list or a map."""
+    """Format a value that is an element of a list or map."""
     if isinstance(value, list):
         return f"[{', '.join(map(_nested, value))}]"
     if isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""The sizes and costs of an estimate: ranges from the least to the most, held below 2**64."""
+"""Size and cost ranges for static estimation. Arithmetic saturates below 2**64."""
 
 import math
 from collections.abc import Callable
@@ -10,7 +10,7 @@ SizeOf = Callable[[Path], "Range | None"]
 
 
 class Range(NamedTuple):
-    """From the least to the most."""
+    """A minimum and a maximum."""
 
     least: int
     most: int
@@ -28,7 +28,7 @@ class Range(NamedTuple):
         return Range(_scaled(self.least, factor), _scaled(self.most, factor))
 
     def union(self, other: "Range") -> "Range":
-        """What covers both."""
+        """The smallest range that covers both."""
         return Range(min(self.least, other.least), max(self.most, other.most))
 
 
@@ -42,7 +42,7 @@ FREE, ONE = Range(0, 0), Range(1, 1)
 
 
 class Sized(NamedTuple):
-    """The cost of a node, the size of its value if it is known, where its value comes from, and the sizes of its entries."""
+    """A node's cost, the size of its value if known, the value's schema path, and the sizes of its entries."""
 
     cost: Range
     size: Range | None
@@ -51,7 +51,7 @@ class Sized(NamedTuple):
 
     @property
     def known(self) -> Range:
-        """The size, or any."""
+        """The size, or the unbounded range if it is unknown."""
         return self.size if self.size is not None else UNKNOWN
 
 

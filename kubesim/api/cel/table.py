@@ -1,6 +1,6 @@
-"""The two tables of CEL's functions, filled by the modules beside this one: plain functions, and methods with their receiver first.
+"""The registries of CEL functions and methods, filled by the sibling modules. A method takes its receiver first.
 
-A function takes evaluated values; a type that it does not have is a TypeError or a CelError "no such overload".
+Functions take evaluated values. An unsupported type raises TypeError or the CelError "no such overload".
 """
 
 from collections.abc import Callable
@@ -14,13 +14,13 @@ NO_OVERLOAD = "no such overload"
 
 
 def need(is_fine: bool) -> None:
-    """Raise CelError when arguments are of other types than a function has."""
+    """Raise CelError if the arguments do not have the expected types."""
     if not is_fine:
         raise CelError(NO_OVERLOAD)
 
 
 def function(*names: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-    """Enter a function under its names."""
+    """Register a function under these names."""
 
     def enter(entered: Callable[..., Any]) -> Callable[..., Any]:
         FUNCTIONS.update(dict.fromkeys(names, entered))
@@ -30,7 +30,7 @@ def function(*names: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 
 
 def method(*names: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-    """Enter a method under its names."""
+    """Register a method under these names."""
 
     def enter(entered: Callable[..., Any]) -> Callable[..., Any]:
         METHODS.update(dict.fromkeys(names, entered))

@@ -1,4 +1,4 @@
-"""Sizes, texts and regular expressions: the standard functions, cel-go's strings and Kubernetes' find and findAll."""
+"""CEL's size, string and regex functions: the standard ones, cel-go's strings extension, and Kubernetes' find and findAll."""
 
 import base64
 from typing import Any

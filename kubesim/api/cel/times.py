@@ -1,4 +1,4 @@
-"""The parts of timestamps and durations."""
+"""CEL's timestamp and duration accessors, such as ``getHours``."""
 
 import re
 from collections.abc import Callable
@@ -12,7 +12,7 @@ from kubesim.api.cel.table import METHODS, need
 from kubesim.api.cel.values import SECOND, Duration, Timestamp
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-PARTS: dict[str, tuple[Callable[[datetime], int], int]] = {  # of a timestamp, and the unit in which a whole duration is given
+PARTS: dict[str, tuple[Callable[[datetime], int], int]] = {  # timestamp accessor, and the unit used for a duration
     "getFullYear": (lambda time: time.year, 0),
     "getMonth": (lambda time: time.month - 1, 0),
     "getDate": (lambda time: time.day, 0),

@@ -1,7 +1,7 @@
-"""The types of expressions before they run: ``list(string)``, ``map(string, int)``, an object with named fields, ``dyn``.
+"""Static CEL types: ``list(string)``, ``map(string, int)``, objects with named fields, ``dyn``.
 
-A ``Type`` is a name with parameters; type parameters of overloads are single capital letters. ``Declared`` types are what a schema says:
-beside the type, how large a value can be, for estimates of cost. Upstream: cel-go common/types, apiserver/pkg/cel/types.go.
+A ``Type`` is a name with parameters. Type parameters of overloads are single capital letters. A ``Declared`` type comes from a schema and
+also has size bounds for cost estimation.
 """
 
 import re
@@ -25,7 +25,7 @@ class Type(NamedTuple):
 
     @property
     def is_parameter(self) -> bool:
-        """Whether it stands for a type that an overload leaves open."""
+        """Whether this is a type parameter of an overload."""
         return len(self.name) == 1 and self.name.isupper()
 
 
@@ -52,7 +52,7 @@ def optional_of(value: Type) -> Type:
 
 
 class Declared(NamedTuple):
-    """A type of a schema. ``size_max`` is the most elements or characters, ``bytes_min`` the least that a value takes as JSON."""
+    """A type from a schema. ``size_max`` bounds its elements or characters; ``bytes_min`` is its smallest size as JSON."""
 
     type: Type
     bytes_min: int
@@ -86,13 +86,13 @@ def _parse(tokens: list[str]) -> tuple[Type, list[str]]:
 
 
 class Bindings:
-    """What the type parameters of an overload stand for, found by comparing with arguments."""
+    """The types bound to an overload's type parameters, inferred from the arguments."""
 
     def __init__(self) -> None:
         self.known: dict[str, Type] = {}
 
     def accepts(self, wanted: Type, given: Type) -> bool:
-        """Whether an argument of type ``given`` may stand where ``wanted`` is declared."""
+        """Whether an argument of type ``given`` is assignable to ``wanted``."""
         if wanted.is_parameter:
             return self._bind(wanted.name, given)
         if given.is_parameter or ERROR in (wanted, given) or DYN in (wanted, given):
@@ -123,7 +123,7 @@ class Bindings:
         return False
 
     def resolved(self, type_: Type) -> Type:
-        """A declared type with its parameters filled in; what is not known is dyn."""
+        """Substitute the type parameters of a type. Unbound ones become dyn."""
         if type_.is_parameter:
             return self.known.get(type_.name, DYN)
         if not type_.parameters:
@@ -138,10 +138,10 @@ NULLABLE = frozenset((
 
 
 def _has_parameter(type_: Type) -> bool:
-    """Whether a part of it stands for any type, as the items of an empty list."""
+    """Whether the type contains a type parameter, such as the element type of an empty list."""
     return type_.is_parameter or any(map(_has_parameter, type_.parameters))
 
 
 def _has_open(type_: Type) -> bool:
-    """Whether a part of it is unknown: an empty list, a dyn."""
+    """Whether the type contains dyn or the element type of an empty list."""
     return type_ == DYN or any(map(_has_open, type_.parameters))

@@ -1,6 +1,6 @@
-"""The values of CEL as Python's: int, UInt, float, str, bytes, bool, None, list, dict, and the types that Python lacks.
+"""CEL values in Python: int, UInt, float, str, bytes, bool, None, list, dict, and classes for the remaining types.
 
-Numbers of different types compare and are equal by value; nothing else crosses types. A bool is no number.
+Numbers compare by value across numeric types. No other types are comparable with each other, and a bool is not a number.
 """
 
 from base64 import b64encode
@@ -73,7 +73,7 @@ class Semver(NamedTuple):
 
 
 class Struct(dict[str, Any]):
-    """An object that an expression has made: a map that knows the name of its type."""
+    """An object constructed by an expression: a map with a type name."""
 
     __slots__ = ("type_name",)
 
@@ -100,7 +100,7 @@ NONE = Optional(())
 
 
 def to_json(value: Any) -> Any:
-    """A value as JSON has it: times and quantities are texts, bytes are base64. Raises CelError for what JSON does not have."""
+    """Convert to JSON: times and quantities become strings, bytes base64. Raises CelError for types that JSON cannot represent."""
     if isinstance(value, dict):
         return {key if isinstance(key, str) else str(key).lower(): to_json(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -170,7 +170,7 @@ def equal(left: Any, right: Any) -> bool:
 
 
 def compared(left: Any, right: Any) -> int:
-    """Below 0, 0 or above 0; raises CelError for what has no order."""
+    """Three-way comparison: negative, 0 or positive. Raises CelError for unordered types."""
     ordered = (str, bytes, bool, Timestamp, Duration)
     if (is_number(left) and is_number(right)) or (type(left) is type(right) and isinstance(left, ordered)):
         return (left > right) - (left < right)
@@ -178,7 +178,7 @@ def compared(left: Any, right: Any) -> int:
 
 
 def ranged(value: int, like: Any) -> Any:
-    """An integer result of the type of ``like``; raises CelError when it does not fit."""
+    """Convert an integer result to the type of ``like``. Raises CelError on overflow."""
     if isinstance(like, UInt):
         if not 0 <= value <= UINT_MAX:
             raise CelError("unsigned integer overflow")

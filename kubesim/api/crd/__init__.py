@@ -1,5 +1,5 @@
-"""CustomResourceDefinitions: what a definition means for the objects of its kind. Pure functions of the definition.
+"""CustomResourceDefinitions: pure functions that derive the behaviour of a custom resource from its CRD.
 
-``structure`` checks a schema, ``definitions`` makes it known to the schema tables (unknown fields, server-side apply), ``defaults`` and
-``values`` default and validate objects, ``paths`` reads simple JSON paths, ``custom_kind`` makes the ``Kind`` that the registry serves.
+``structure`` validates a schema. ``definitions`` registers it for pruning and server-side apply. ``defaults`` and ``values`` default and
+validate objects. ``paths`` evaluates simple JSONPaths. ``custom_kind`` builds the ``Kind`` that the registry serves.
 """

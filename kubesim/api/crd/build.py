@@ -1,4 +1,4 @@
-"""CustomResourceDefinitions written by the program: a few words in place of forty lines of nested dicts."""
+"""Helpers that build CustomResourceDefinitions concisely in code."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -14,12 +14,12 @@ ANYTHING: Schema = {"type": "object", "x-kubernetes-preserve-unknown-fields": Tr
 
 
 def mapping(required: Sequence[str] = (), /, **properties: Schema) -> Schema:
-    """An object with these fields."""
+    """The schema of an object with these fields."""
     return {"type": "object", "properties": properties, **({"required": list(required)} if required else {})}
 
 
 def listing(item: Schema) -> Schema:
-    """A list of these."""
+    """The schema of a list with this item schema."""
     return {"type": "array", "items": item}
 
 
@@ -29,9 +29,9 @@ LABEL_REQUIREMENT = mapping(("key", "operator"), key=TEXT, operator=TEXT, values
 def definition(
     kind: str, group: str, version: str, fields: dict[str, Schema], *, namespaced: bool = True, columns: Sequence[tuple[str, str, str]] = ()
 ) -> dict[str, Any]:
-    """The definition of a kind with these fields beside its metadata; one with ``status`` has the subresource.
+    """Build a CRD with these top-level fields. A ``status`` field enables the status subresource.
 
-    ``columns`` are (name, type, path) of what kubectl prints.
+    ``columns`` are the printer columns, as (name, type, JSONPath).
     """
     singular = kind.lower()
     plural = f"{singular[:-1]}ies" if singular.endswith("y") else f"{singular}es" if singular.endswith("s") else f"{singular}s"

@@ -1,4 +1,4 @@
-"""Conversion by a webhook: the ConversionReview that is asked, and what its answer must be. Pure.
+"""Webhook conversion: build the ConversionReview request and validate the response. No I/O.
 
 Upstream: apiextensions-apiserver/pkg/apiserver/conversion/webhook_converter.go.
 """
@@ -17,11 +17,11 @@ KEPT = ("name", "namespace", "uid", "resourceVersion", "generation", "creationTi
 
 
 class ConversionFailed(Exception):
-    """Why there is no converted object; upstream's words."""
+    """A conversion failed. The message is upstream's."""
 
 
 def client_of(definition: Object) -> Mapping[str, Any] | None:
-    """The ``clientConfig`` of a definition's webhook, None when its versions are the same but for their names."""
+    """The ``clientConfig`` of a CRD's conversion webhook, or None if the CRD uses no webhook."""
     conversion = definition["spec"].get("conversion") or {}
     if conversion.get("strategy") != "Webhook":
         return None
@@ -30,7 +30,7 @@ def client_of(definition: Object) -> Mapping[str, Any] | None:
 
 
 def review_of(definition: Object, objects: Sequence[Object], api_version: str, uid: str) -> Object:
-    """The question, in the first version of reviews that both know."""
+    """Build the ConversionReview request, in the first review version that both sides support."""
     spoken = (definition["spec"]["conversion"].get("webhook") or {}).get("conversionReviewVersions") or VERSIONS
     version = next((each for each in spoken if each in VERSIONS), "v1")
     request = {"uid": uid, "desiredAPIVersion": api_version, "objects": list(objects)}
@@ -38,7 +38,7 @@ def review_of(definition: Object, objects: Sequence[Object], api_version: str, u
 
 
 def converted(review: Object, answer: Object) -> list[Object]:
-    """The objects of an answer, with the metadata that a conversion may not change. Raises ConversionFailed."""
+    """The objects of a response, with the metadata that a webhook may not change restored. Raises ConversionFailed."""
     request, response = review["request"], answer.get("response")
     if not isinstance(response, dict):
         raise ConversionFailed("no response provided")

@@ -1,4 +1,4 @@
-"""The ``Kind`` of a custom resource, made of a CustomResourceDefinition at its storage version.
+"""Build the ``Kind`` of a custom resource from its CustomResourceDefinition.
 
 Upstream: apiextensions-apiserver/pkg/registry/customresource (strategy.go, status_strategy.go) and pkg/apiserver/customresource_handler.go.
 """
@@ -33,7 +33,7 @@ def storage_version(definition: Object) -> Object:
 
 
 def schema_of(version: Object) -> Object:
-    """The schema of a version; an object of anything when it has none."""
+    """The schema of a version, or one that accepts any object if the version has none."""
     found: Object = (version.get("schema") or {}).get("openAPIV3Schema") or {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
     return found
 
@@ -78,7 +78,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
 
 
 def _in_version(definition: Object, api_version: str) -> Kind | None:
-    """The stored kind as a write in another version meets it. None if a webhook converts, whose result has the stored schema."""
+    """The kind used for writes in another served version. None with webhook conversion, whose result has the storage schema."""
     version = next((each for each in served_versions(definition) if each["name"] == api_version.rpartition("/")[2]), None)
     if version is None or client_of(definition) is not None:
         return None
@@ -100,7 +100,7 @@ def _without_status(obj: Object) -> Object:
 
 
 def _prepare_create(default_status: Object | None, obj: Object) -> Object:
-    """Upstream drops the given status, and its reads then show the default one."""
+    """Drop the submitted status, as upstream does. Reads then show the defaulted status."""
     return _without_status(obj) if default_status is None else {**obj, "status": default_status}
 
 
@@ -110,7 +110,7 @@ def _prepare_update(new: Object, old: Object) -> Object:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """Only the status, and of the metadata only what field management changes."""
+    """Take only the status and the managed fields from the new object."""
     result = {**old, "metadata": {**old["metadata"], "resourceVersion": new["metadata"].get("resourceVersion", "")}}
     if "managedFields" in new["metadata"]:
         result["metadata"]["managedFields"] = new["metadata"]["managedFields"]
@@ -119,7 +119,7 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 
 def _object_errors(schema: Object, rules: Rules | None, obj: Object, old: Object | None) -> list[FieldError]:
-    """What is wrong with an object: by its schema, by the keys of its lists, by its rules, which need values that can be looked at."""
+    """Validate an object against its schema, its list keys and, if the values are well-typed, its CEL rules."""
     wrong = values.validate(obj, schema) if old is None else values.validate(obj, schema, "", old)
     wrong += values.list_errors(obj, schema)
     if rules is None:
@@ -148,7 +148,7 @@ def _text(found: Sequence[Any]) -> str:
 
 
 def columns_of(version: Object) -> tuple[Column, ...]:
-    """Name and the version's own columns; name and age when it has none."""
+    """The Name column and the version's printer columns; Name and Age if it has none."""
     given = version.get("additionalPrinterColumns")
     if not given:
         return (NAME, Column("Age", "date", age_cell))
@@ -165,7 +165,7 @@ def _column(given: Object) -> Column:
 
 
 def _cell(found: Sequence[Any], type_: str, now_ns: int) -> Any:
-    """A value where it has the column's type; upstream shows nothing for one that has another."""
+    """The cell for a value. As in upstream, it is empty if the value does not have the column's type."""
     if not found:
         return None
     value = found[0]

@@ -1,4 +1,4 @@
-"""A structural schema as types of CEL, with the sizes that bound what rules can cost; and values as those types want them.
+"""Map a structural schema to CEL types with size bounds for cost estimation, and convert values to those types.
 
 Upstream: apiserver/pkg/cel/common/schemas.go, apiserver/pkg/cel/limits.go, escaping.go.
 """
@@ -38,7 +38,7 @@ _ESCAPES = {"_": "__underscores__", ".": "__dot__", "-": "__dash__", "/": "__sla
 
 
 def escaped(name: str) -> str | None:
-    """A property's name as rules write it, None for one that they cannot name."""
+    """A property name as escaped in CEL rules, or None if rules cannot reference it."""
     if name in RESERVED:
         return f"__{name}__"
     found = name.replace("__", _ESCAPES["_"])
@@ -48,12 +48,12 @@ def escaped(name: str) -> str | None:
 
 
 def _spellings(name: str) -> tuple[str, ...]:
-    """The names of a property in rules: a reserved word may also stand as it is."""
+    """The names by which rules can reference a property. A reserved word also works unescaped."""
     return (f"__{name}__", name) if name in RESERVED else (escaped(name) or name,)
 
 
 def declared(given: Object, name: str = "selfType", is_root: bool = False) -> Declared | None:
-    """The type of a schema; None for what rules do not see. ``name`` is that of the type, if it is an object."""
+    """The CEL type of a schema, or None if it is not accessible to rules. ``name`` is the type name for an object."""
     if given.get("x-kubernetes-int-or-string"):
         most = given.get("maxLength")
         return Declared(DYN, NUMBER_BYTES_MIN, REQUEST_BYTES_MAX - 2 if most is None else max(most, 0) * 4)
@@ -161,7 +161,7 @@ _FORMS: dict[str, Convert] = {
 
 
 def converter(given: Object) -> Convert | None:
-    """What makes the values of a schema those of its types; None when they are already. Values must fit the schema."""
+    """A function that converts valid values of a schema to their CEL types, or None if no conversion is needed."""
     type_ = given.get("type")
     if type_ == "number":
         return lambda value: float(value) if isinstance(value, int) and not isinstance(value, bool) else value
@@ -189,7 +189,7 @@ def _list_converter(given: Object) -> Convert | None:
 
 
 def _object_converter(given: Object) -> Convert | None:
-    """Properties get their names in rules, and those that are null are absent."""
+    """Build a converter that escapes property names and drops null properties."""
     more, properties = given.get("additionalProperties"), given.get("properties") or {}
     fields = {key: change for key, inner in properties.items() if (change := converter(inner)) is not None}
     rest = converter(more) if isinstance(more, dict) else None

@@ -1,4 +1,4 @@
-"""Defaults of custom resources, and the nulls that have no meaning: what happens between decoding and validation.
+"""Defaulting and null pruning of custom resources, applied between decoding and validation.
 
 Upstream: apiextensions-apiserver/pkg/apiserver/schema/defaulting (algorithm.go, prunenulls.go).
 """
@@ -10,7 +10,7 @@ from kubesim.types import Object
 
 
 def default(value: Any, given: Object) -> Any:
-    """A value with the defaults of its schema; the same object when nothing was missing. Nulls of fields that may not be null go."""
+    """Apply schema defaults and drop nulls in non-nullable fields. Returns the same object if nothing changes."""
     if isinstance(value, dict):
         return _default_object(value, given)
     if isinstance(value, list) and isinstance(given.get("items"), dict):
@@ -38,5 +38,5 @@ def _default_object(value: Object, given: Object) -> Object:
 
 
 def _filled(item: Any, inner: Object) -> Any:
-    """A null where null is not allowed is what the default is for."""
+    """Default a value. A null in a non-nullable field is replaced by the default."""
     return deepcopy(inner["default"]) if item is None and not inner.get("nullable") and inner.get("default") is not None else item

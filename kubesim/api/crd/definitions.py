@@ -1,8 +1,8 @@
-"""Make a custom resource's schema known to the tables of ``kubesim.api.schema``, for unknown fields and server-side apply.
+"""Register a custom resource's schema with ``kubesim.api.schema``, for unknown-field detection and server-side apply.
 
-The shape goes there: which fields there are, what is a list by keys, which type a server-side apply asks for. Elsewhere types of values
-are left to ``values``, for a wrong one is an invalid object (422), not one that cannot be decoded (400): fields of custom resources say
-``is_custom``. A definition's name is made of its content, so equal schemas share one.
+Only the shape is registered: the fields, the list keys, and the types that server-side apply requires. Other type checks are left to
+``values``, because a wrong type in a custom resource (``is_custom``) is a validation error (422), not a decoding error (400). Definition
+names are derived from their content, so equal schemas share one.
 """
 
 from hashlib import blake2b
@@ -13,7 +13,7 @@ from kubesim.api import schema
 from kubesim.api.schema import Definition, Field
 from kubesim.types import Object
 
-FINALIZER = "customresourcecleanup.apiextensions.k8s.io"  # of a definition whose custom resources are still to go
+FINALIZER = "customresourcecleanup.apiextensions.k8s.io"  # held by a CRD until its custom resources are deleted
 META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 ANYTHING = Field("*")
 SCALARS = {name: Field(code, is_custom=True) for name, code in (("string", "s"), ("integer", "l"), ("number", "n"), ("boolean", "b"))}

@@ -1,4 +1,4 @@
-"""Paths of fields that must be in a schema: ``.spec.color``, ``.metadata.labels['a.b']``. Rules and selectable fields name some.
+"""Resolve the field paths of CEL rules and selectable fields against a schema: ``.spec.color``, ``.metadata.labels['a.b']``.
 
 Upstream: apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go (ValidFieldPath).
 """
@@ -14,7 +14,7 @@ _NOWHERE = "does not refer to a valid field"
 
 
 def follow(given: Object, path: str, brackets: bool = True) -> tuple[tuple[str, ...], Any]:
-    """The names of a path and the schema at its end. Raises ValueError with upstream's words."""
+    """Return the segments of a path and the schema at its end. Raises ValueError with upstream's message."""
     names: tuple[str, ...] = ()
     at: Any = given
     tokens = iter(_TOKEN.findall(path))

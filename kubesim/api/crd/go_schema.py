@@ -1,4 +1,4 @@
-"""A schema as upstream shows it in an error: the internal struct JSONSchemaProps as JSON, every field there, by its Go name.
+"""Render a schema as upstream does in errors: the internal JSONSchemaProps struct as JSON, with all fields under their Go names.
 
 Upstream: apiextensions-apiserver/pkg/apis/apiextensions/types_jsonschema.go.
 """
@@ -44,7 +44,7 @@ def _documents(value: Any) -> Any:
     return {"Description": value.get("description", ""), "URL": value.get("url", "")}
 
 
-FIELDS = (  # (as in JSON, as in Go, what an absent one is), in the order of the struct
+FIELDS = (  # (JSON name, Go name, zero value), in struct order
     ("id", "ID", ""), ("$schema", "Schema", ""), ("$ref", "Ref", None), ("description", "Description", ""), ("type", "Type", ""),
     ("nullable", "Nullable", False), ("format", "Format", ""), ("title", "Title", ""), ("default", "Default", None),
     ("maximum", "Maximum", None), ("exclusiveMaximum", "ExclusiveMaximum", False), ("minimum", "Minimum", None),

@@ -1,4 +1,4 @@
-"""Simple JSON paths of definitions (``.spec.replicas``): read and write a place in an object.
+"""Read and write values at the simple JSONPaths that CRDs use, such as ``.spec.replicas``.
 
 Upstream: k8s.io/client-go/util/jsonpath as printer and selectable columns use it; the dot notation of scale paths.
 """
@@ -35,7 +35,7 @@ def steps_of(path: str) -> list[tuple[str, Any]] | None:
 
 
 def find(obj: Any, path: str) -> list[Any]:
-    """What is at a path: nothing, one value, or several where the path says so."""
+    """All values that match a path."""
     found = [obj]
     for kind, what in steps_of(path) or [("index", -1)]:
         found = [inner for value in found for inner in _inside(value, kind, what)]
@@ -56,7 +56,7 @@ def _inside(value: Any, kind: str, what: Any) -> Sequence[Any]:
 
 
 def put(obj: Object, path: str, value: Any) -> Object:
-    """A copy of an object with ``value`` at a path of plain fields; None takes the field away."""
+    """A copy of an object with ``value`` at a path of plain fields. None removes the field."""
     return _put(obj, path.lstrip(".").split("."), value)
 
 

@@ -1,6 +1,7 @@
-"""The published schema of a built-in kind as a structural one, so that ``declared`` can make types of CEL of it.
+"""Convert the OpenAPI schema of a built-in kind to a structural schema, from which ``declared`` derives CEL types.
 
-A type inside itself is an object without fields. Quantities are published without a type, so expressions that are checked cannot name them.
+A recursive reference becomes an object without fields. Quantities have no published type, so type-checked expressions cannot reference
+them.
 
 Upstream: apiserver/pkg/cel/openapi/resolver (definitions.go, refs.go).
 """
@@ -21,7 +22,7 @@ _SCALARS: dict[str, Object] = {
 
 @cache
 def structural(name: str) -> Object:
-    """The schema of a definition ("io.k8s.api.core.v1.Pod") with everything that it refers to filled in."""
+    """The schema of a definition ("io.k8s.api.core.v1.Pod") with all references inlined."""
     return _definition(name, frozenset())
 
 

@@ -1,7 +1,6 @@
-"""The rules of a definition's schema before any object is asked: do they compile, are they about booleans, and what can they cost?
+"""Validate the CEL rules of a CRD: they must compile, return bool, and stay within the estimated cost limits.
 
-Every rule has a limit of its own, and all of a schema have one together. A rule below lists and maps counts as often as its place can
-occur.
+There is a limit per rule and one per schema. The cost of a rule inside lists or maps is multiplied by its maximum cardinality.
 
 Upstream: apiextensions-apiserver/pkg/apis/apiextensions/validation (validation.go, cel_validation.go) and
 pkg/apiserver/schema/cel/compilation.go.
@@ -27,28 +26,28 @@ ADVICE = "(try simplifying the rule, or adding maxItems, maxProperties, and maxL
 
 
 class Total:
-    """What the rules of a schema cost together, and the most expensive of them."""
+    """The total estimated cost of a schema's rules, and the most expensive ones."""
 
     def __init__(self) -> None:
         self.cost = 0
         self.expensive: list[tuple[int, str]] = []
 
     def add(self, path: str, cost: int) -> None:
-        """One more expression."""
+        """Add the cost of one expression."""
         self.cost = min(self.cost + cost, LIMIT)
         if cost >= SCHEMA_COST_MAX // 100:
             self.expensive = sorted([*self.expensive, (cost, path)], key=lambda each: -each[0])[:EXPENSIVE_MAX]
 
 
 class Place(NamedTuple):
-    """Where a schema stands: how often it can occur (None: no bound above it), and where ``oldSelf`` stopped being known."""
+    """A schema node's context: its maximum cardinality (None if unbounded), and the path below which ``oldSelf`` is unavailable."""
 
     times: int | None = 1
     lost_at: str = ""
 
 
 def form_errors(given: Object, path: str) -> Iterator[FieldError]:
-    """What is wrong with the rules of one place that can be told without compiling them."""
+    """Errors in the rules of one schema node that can be found without compiling them."""
     for index, rule in enumerate(given.get("x-kubernetes-validations") or ()):
         at = f"{path}.x-kubernetes-validations[{index}]"
         text, message, computed = rule.get("rule") or "", rule.get("message") or "", rule.get("messageExpression") or ""
@@ -87,7 +86,7 @@ def _leads_somewhere(given: Any, path: str) -> bool:
 
 
 def schema_rule_errors(given: Object, path: str) -> list[FieldError]:
-    """The errors of all rules of a schema that has none of form. O(schema)."""
+    """Compile and cost errors of all rules in a schema that has passed ``form_errors``. O(schema)."""
     total = Total()
     found = [*_errors(given, path, Place(), total, True)]
     if total.cost > SCHEMA_COST_MAX:
@@ -105,7 +104,7 @@ def _too_much(name: str, cost: int, limit: int) -> str:
 
 
 def _errors(given: Object, path: str, place: Place, total: Total, is_root: bool) -> Iterator[FieldError]:
-    """The inner places first, as upstream goes."""
+    """Validate nested schemas first, in upstream's order."""
     for inner, at, inner_place in _inner(given, path, place):
         yield from _errors(inner, at, inner_place, total, inner.get("x-kubernetes-embedded-resource") is True)
     if given.get("x-kubernetes-validations"):
@@ -191,7 +190,7 @@ def _checked(source: str, names: dict[str, Type], type_: Declared) -> Checked:
 
 def _cost(checked: Checked, type_: Declared) -> Range:
     def size_of(path: tuple[str, ...]) -> Range | None:
-        """The bounds of what is at a path; every name in front of it is ``self`` or a value of its type."""
+        """The size bounds of the value at a path. The path's first name is ``self`` or a value of the same type."""
         current: Declared | None = type_
         for step in path[1:]:
             assert current is not None

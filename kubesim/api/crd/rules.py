@@ -1,8 +1,8 @@
-"""The CEL rules of a schema (``x-kubernetes-validations``): compiled once per schema, asked of every object that is otherwise valid.
+"""CEL validation rules (``x-kubernetes-validations``): compiled once per schema, evaluated on every otherwise valid object.
 
-A rule that names ``oldSelf`` is about a change: it is asked where there was a value before, or with an optional one (``optionalOldSelf``).
-What is unchanged is not judged again (ratcheting). Definitions are checked by ``rule_checks``; when a rule costs too much, or all rules
-together, the object is refused and the rest is not asked.
+A transition rule references ``oldSelf``. It runs only if there is an old value, or with ``optionalOldSelf``. Unchanged values are not
+revalidated (ratcheting). If a rule exceeds its cost limit or the shared budget runs out, the object is rejected and the remaining rules are
+skipped. ``rule_checks`` validates the rules themselves.
 
 Upstream: apiextensions-apiserver/pkg/apiserver/schema/cel (compilation.go, validation.go).
 """
@@ -23,7 +23,7 @@ MESSAGE_BYTES_MAX = 5 * 1024
 
 
 class Rule(NamedTuple):
-    """A compiled rule; ``is_transition``: it compares with the value before."""
+    """A compiled rule. ``is_transition`` means that it references ``oldSelf``."""
 
     given: Object
     program: cel.Program
@@ -32,19 +32,19 @@ class Rule(NamedTuple):
 
     @property
     def takes_none(self) -> bool:
-        """Whether it is asked of a new value too."""
+        """Whether the rule also runs when there is no old value."""
         return self.given.get("optionalOldSelf") is True
 
 
 class Rules(NamedTuple):
-    """The rules at one place of a schema and below it; None where there are none."""
+    """The rules of a schema node and its children. A child without rules is None."""
 
     own: tuple[Rule, ...]
     type: str
     properties: dict[str, "Rules"]
     values: "Rules | None"  # of a map or a list
     list_keys: tuple[str, ...]
-    convert: Convert | None = None  # makes times of texts and the like, where this place has rules
+    convert: Convert | None = None  # converts JSON values to CEL types; set only if this node has rules
 
 
 def compile_rules(given: Object) -> Rules | None:
@@ -68,7 +68,7 @@ def _compiled(given: Object) -> Rule:
 
 
 class _NoMore(Exception):
-    """An error after which no rule is asked any more."""
+    """An error that stops the evaluation of all remaining rules."""
 
     def __init__(self, error: FieldError) -> None:
         super().__init__(error)
@@ -115,7 +115,7 @@ def _errors(rules: Rules, value: Any, old: Any, path: str, budget: Budget, is_ro
 
 
 def _failure(rules: Rules, rule: Rule, path: str, error: str) -> FieldError:
-    """A rule that has no value. Raises _NoMore for one that costs too much."""
+    """The field error for a rule that failed to evaluate. Raises _NoMore if it exceeded a cost limit."""
     shown = (rule.given.get("message") or rule.given["rule"]).strip()
     if error == CANCELLED:
         why = f"'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {shown}"
@@ -128,14 +128,14 @@ def _failure(rules: Rules, rule: Rule, path: str, error: str) -> FieldError:
 
 
 def _root_view(obj: Any) -> Any:
-    """Of its metadata an object shows only its name to rules."""
+    """The object as rules see it, with its metadata reduced to the name."""
     if not isinstance(obj, dict) or "metadata" not in obj:
         return obj
     return {**obj, "metadata": {key: obj["metadata"][key] for key in ROOT_METADATA if key in obj["metadata"]}}
 
 
 def _counterpart(rules: Rules, item: Any, old: Any) -> Any:
-    """The item of the old list with the same keys; items of other lists have none."""
+    """The old item with the same list-map keys. Items of other list types cannot be correlated."""
     if not rules.list_keys or not isinstance(old, list) or not isinstance(item, dict):
         return None
     identity = [item.get(key) for key in rules.list_keys]
@@ -143,7 +143,7 @@ def _counterpart(rules: Rules, item: Any, old: Any) -> Any:
 
 
 def _message(rules: Rules, rule: Rule, path: str, bindings: Object, budget: Budget) -> str:
-    """What is said of a broken rule. Raises _NoMore when to find the words costs too much."""
+    """The message for a failed rule. Raises _NoMore if its ``messageExpression`` exceeds a cost limit."""
     text = problem = None
     if rule.message is not None:
         try:

@@ -1,4 +1,4 @@
-"""Check the schema of a CustomResourceDefinition: that it is structural, that lists say how they merge, that defaults fit.
+"""Validate a CustomResourceDefinition's schema: structural schema rules, list types and defaults.
 
 Upstream: apiextensions-apiserver/pkg/apiserver/schema/validation.go (ValidateStructural, whose errors are sorted by their text),
 pkg/apis/apiextensions/validation/validation.go (ValidateCustomResourceDefinitionOpenAPISchema) and schema/defaulting/validation.go.
@@ -14,7 +14,7 @@ from kubesim.api.go_regexp import BadPattern, compile_pattern
 from kubesim.types import Object
 
 ROOT, ITEM, FIELD = "at the root", "for specified array items", "for specified object fields"
-SELF_FIELDS = ("apiVersion", "kind", "metadata")  # of every object: their defaults are not a definition's to give
+SELF_FIELDS = ("apiVersion", "kind", "metadata")  # a CRD may not set defaults for these
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 UNSUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
@@ -23,7 +23,7 @@ AT_ROOT_WITH_STATUS = (  # in upstream's order, by their Go names
     "Pattern", "MaxItems", "MinItems", "UniqueItems", "MultipleOf", "Required", "Items", "Properties", "ExternalDocs", "Example",
     "XPreserveUnknownFields", "XValidations",
 )  # fmt: skip
-_FORBIDDEN_INSIDE = (  # what may not stand inside allOf, anyOf, oneOf and not
+_FORBIDDEN_INSIDE = (  # not allowed inside allOf, anyOf, oneOf and not
     ("type", "must be empty to be structural"),
     ("additionalProperties", "must be undefined to be structural"),
     ("default", "must be undefined to be structural"),
@@ -59,7 +59,7 @@ def schema_errors(given: Any, path: str, has_status: bool) -> list[FieldError]:
 
 
 def _root_errors(given: Object, path: str) -> Iterator[FieldError]:
-    """With a status subresource the root is a plain object; the first field that says otherwise is told."""
+    """With the status subresource, only some keywords are allowed at the root. Only the first violation is reported."""
     for name, shown, _ in go_schema.FIELDS:
         value = given.get(name)
         if value in (None, "", False) or (value == "object" and name == "type"):
@@ -79,7 +79,7 @@ def _root_errors(given: Object, path: str) -> Iterator[FieldError]:
 
 
 def _is_unsupported(given: Object) -> bool:
-    """Whether a schema, or one in it, has what no structural schema can have, so that its structure cannot be judged."""
+    """Whether a schema uses, at any depth, a keyword that structural schemas forbid. Structural validation is then skipped."""
     if any(given.get(name) for name in UNSUPPORTED) or isinstance(given.get("items"), list):
         return True
     if given.get("x-kubernetes-preserve-unknown-fields") is False:
@@ -88,7 +88,7 @@ def _is_unsupported(given: Object) -> bool:
 
 
 def _parts(given: Object, path: str) -> Iterator[tuple[Object, str]]:
-    """The schemas of the junctors: (schema, its path)."""
+    """The subschemas of allOf, anyOf, oneOf and not, as (schema, path)."""
     if isinstance(given.get("not"), dict):
         yield given["not"], f"{path}.not"
     for name in ("allOf", "oneOf", "anyOf"):
@@ -97,7 +97,7 @@ def _parts(given: Object, path: str) -> Iterator[tuple[Object, str]]:
 
 
 def _openapi_errors(given: Object, path: str, no_default: str = "", is_root: bool = False) -> Iterator[FieldError]:
-    """What is wrong with each schema; ``no_default`` is where it stands when it may not have a default there."""
+    """Validate each schema node. ``no_default`` describes the location if defaults are forbidden there."""
     yield from _field_errors(given, path, no_default)
     for inner, place, _ in _inner(given, path):
         name = place.removeprefix(f"{path}.properties[").removesuffix("]")
@@ -131,7 +131,7 @@ def _field_errors(given: Object, path: str, no_default: str) -> Iterator[FieldEr
 
 
 def _inner(given: Object, path: str) -> Iterator[tuple[Object, str, str]]:
-    """The schemas of values, fields and items: (schema, its path, where it stands)."""
+    """The schemas of map values, properties and items, as (schema, path, location)."""
     if isinstance(given.get("additionalProperties"), dict):
         yield given["additionalProperties"], f"{path}.additionalProperties", FIELD
     for key, inner in sorted((given.get("properties") or {}).items()):
@@ -165,7 +165,7 @@ def _list_errors(given: Object, path: str) -> Iterator[FieldError]:
 
 
 def _key_errors(given: Object, keys: list[str], path: str) -> Iterator[FieldError]:
-    """Whether the keys of a list can be keys: names of fields, scalars, each once."""
+    """Validate list-map keys: they must be distinct names of scalar fields."""
     items = given.get("items")
     place = f"{path}.x-kubernetes-list-map-keys"
     if not keys:
@@ -189,7 +189,7 @@ def _key_errors(given: Object, keys: list[str], path: str) -> Iterator[FieldErro
 
 
 def _key_field_errors(items: Object, keys: list[str], path: str) -> Iterator[FieldError]:
-    """Whether each item is sure to have its keys."""
+    """Validate that list-map key fields are always present in an item."""
     for key in keys:
         inner = (items.get("properties") or {}).get(key)
         if inner is None:
@@ -301,7 +301,7 @@ def _nested_errors(given: Object, path: str, skips_any_of: bool) -> Iterator[Fie
 
 
 def _completeness_errors(part: Object, outer: Object, path: str) -> Iterator[FieldError]:
-    """What is validated inside a junctor has to be specified outside of it."""
+    """A field validated inside allOf, anyOf, oneOf or not must also be specified outside it."""
     for name in ("anyOf", "allOf", "oneOf"):
         for index, inner in enumerate(part.get(name) or ()):
             yield from _specified_errors(inner, outer, f"{path}.{name}[{index}]", path)
@@ -344,7 +344,7 @@ def _default_errors(given: Object, path: str) -> Iterator[FieldError]:
 
 
 def _has_unknown(value: Any, given: Object) -> bool:
-    """Whether pruning would take something away."""
+    """Whether pruning would remove a field."""
     if isinstance(value, list):
         return isinstance(given.get("items"), dict) and any(_has_unknown(item, given["items"]) for item in value)
     if not isinstance(value, dict):

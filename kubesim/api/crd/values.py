@@ -43,7 +43,7 @@ def type_of(value: Any) -> str:
 
 
 def validate(value: Any, given: Object, path: str = "", old: Any = MISSING) -> list[FieldError]:
-    """Every error of ``value`` under ``path``, at most ERRORS_MAX; what is as it was in ``old`` is not judged again (ratcheting).
+    """Validate ``value`` at ``path``, up to ERRORS_MAX errors. Parts unchanged from ``old`` are not revalidated (ratcheting).
 
     O(value · schema at each place).
     """
@@ -141,7 +141,7 @@ def _array_errors(value: list[Any], given: Object, path: str, old: Any) -> Itera
 
 
 def _former(item: Any, given: Object, old: Any) -> Any:
-    """What an item of a list was: in a map by keys the one with the same keys, elsewhere nobody knows."""
+    """The old version of a list item. Only items of list-maps can be correlated, by their keys."""
     keys = given.get("x-kubernetes-list-map-keys") or ()
     if given.get("x-kubernetes-list-type") != "map" or not isinstance(old, list) or not isinstance(item, dict):
         return MISSING
@@ -170,7 +170,7 @@ def _child(path: str, key: str) -> str:
 
 
 def _combined_errors(value: Any, given: Object, path: str) -> Iterator[FieldError]:
-    """``allOf``, ``anyOf``, ``oneOf`` and ``not``: their parts' own errors are told where upstream tells them."""
+    """Validate ``allOf``, ``anyOf``, ``oneOf`` and ``not``. Subschema errors are included where upstream includes them."""
     shown = f'"{path}"'
     any_of, one_of, all_of, no = given.get("anyOf"), given.get("oneOf"), given.get("allOf") or (), given.get("not")
     if any_of and not given.get("x-kubernetes-int-or-string"):
@@ -210,7 +210,7 @@ def _is_date(text: str) -> bool:
     return bool(_DATE.fullmatch(text)) and bool(_is(parse_time)(f"{text}T00:00:00Z"))
 
 
-# The formats that v1.36 knows; another one is not looked at.
+# The formats that v1.36 supports. Others are ignored.
 FORMATS: Mapping[str, Callable[[str], object]] = {
     "byte": _is(lambda text: base64.b64decode(text, validate=True)),
     "date": _is_date,

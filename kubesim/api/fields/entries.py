@@ -1,7 +1,7 @@
-"""``metadata.managedFields`` as claims and back, and upstream's words about conflicts.
+"""Encode and decode ``metadata.managedFields``, and build upstream's conflict errors.
 
-A manager is known by its name, its operation and its subresource, an updater by its apiVersion too; that identity is the JSON text that
-upstream sorts by. Upstream: apimachinery/pkg/util/managedfields/internal/{managedfields,conflict,capmanagers}.go.
+A manager is identified by its name, operation and subresource, and for Update also by its apiVersion. The identifier is the JSON string
+that upstream sorts by.
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,14 +24,14 @@ paths_of: IdentityMemo[Paths] = IdentityMemo(from_fields, SETS_MAX)
 
 
 class Managed(NamedTuple):
-    """The claims of an object, and when each was made last (RFC 3339; nothing when that was never said)."""
+    """Each manager's field set and the time of its last change (RFC 3339, if recorded)."""
 
     claims: Claims
     times: dict[str, str]
 
 
 def identity(manager: str, operation: str, version: str, subresource: str = "") -> str:
-    """The text by which a manager is known."""
+    """The identifier of a manager."""
     entry: Object = {"manager": manager} if manager else {}
     entry["operation"] = operation
     if operation != APPLY:
@@ -79,7 +79,7 @@ def _order(entry: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def capped(managed: Managed) -> Managed:
-    """At most UPDATERS_MAX updaters: the oldest become one entry per version."""
+    """Limit Update managers to UPDATERS_MAX by merging the oldest into one entry per version."""
     updaters = [name for name, claim in managed.claims.items() if not claim.applied]
     if len(updaters) <= UPDATERS_MAX:
         return managed

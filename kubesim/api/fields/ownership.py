@@ -1,8 +1,8 @@
-"""The rules of ownership: what an update takes over, what an apply claims, conflicts with, and gives up. Pure.
+"""Field ownership rules for Update and Apply, as pure functions.
 
-A manager's entry is a ``Claim``: a set of paths at one version, made by applies or by updates. An update owns what it changed, and
-everybody else loses that. An apply owns what it says; where it would change what others own, that is a conflict, unless forced. What
-it said before and says no more is removed, if nobody else owns it.
+A ``Claim`` is one manager's set of field paths at one version. An update takes the fields that it changes away from all other managers. An
+apply owns the fields in its configuration; changing another manager's field is a conflict unless forced. A field dropped from the
+configuration is removed from the object, unless another manager owns it.
 
 Upstream: structured-merge-diff/v6/merge/update.go. All versions of a kind share one schema here, so nothing is converted.
 """
@@ -16,7 +16,7 @@ from kubesim.types import Object
 
 
 class Claim(NamedTuple):
-    """What a manager owns, at which apiVersion, by apply or by update."""
+    """A manager's field set, with its apiVersion and operation (Apply or Update)."""
 
     paths: Paths
     version: str
@@ -27,7 +27,7 @@ Claims = dict[str, Claim]
 
 
 class Conflicts(Exception):
-    """An apply that would change what others own: (manager, path), in upstream's order."""
+    """An apply would change fields of other managers: (manager, path) pairs in upstream's order."""
 
     def __init__(self, conflicts: list[tuple[str, Path]]) -> None:
         super().__init__(f"{len(conflicts)} conflicts")
@@ -37,7 +37,7 @@ class Conflicts(Exception):
 def updated(
     old: Object, new: Object, at: Field, claims: Claims, manager: str, version: str, ignored: tuple[Path, ...] = ()
 ) -> Claims:
-    """The claims after ``manager`` has made ``new`` of ``old``; fields below ``ignored`` are not its to own."""
+    """The claims after ``manager`` updates ``old`` to ``new``. It does not acquire fields under ``ignored``."""
     difference = compare(old, new, at)
     changed = without(frozenset(difference.added | difference.modified), ignored)
     removed = without(frozenset(difference.removed), ignored)
@@ -72,7 +72,7 @@ def applied(
 
 
 def _reduced(claims: Claims, manager: str, changed: Paths, removed: Paths) -> Claims:
-    """The claims without what was changed or removed by ``manager``, whose own claim stays."""
+    """Remove the fields that ``manager`` changed or deleted from the claims of all other managers."""
     lost = changed | removed
     rest: Claims = {}
     for name, claim in claims.items():
@@ -84,7 +84,7 @@ def _reduced(claims: Claims, manager: str, changed: Paths, removed: Paths) -> Cl
 
 
 def _pruned(merged: Object, at: Field, claims: Claims, last: Claim | None) -> Object:
-    """``merged`` without what the last apply of this manager had and nobody owns any more."""
+    """Remove from ``merged`` the fields that this manager applied before and that no manager owns now."""
     if last is None or not last.paths:
         return merged
     before = with_named_fields(last.paths, at)

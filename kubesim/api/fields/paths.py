@@ -16,14 +16,14 @@ from kubesim.types import Object
 
 Path = tuple[str, ...]
 Paths = frozenset[Path]
-SETS_MAX = 1024  # remembered in their other form
+SETS_MAX = 1024  # size of the conversion caches
 NOTHING: Paths = frozenset()
 _RANKS = {"f": 0, "k": 1, "v": 2, "i": 3}
 
 
 @lru_cache(SETS_MAX)
 def to_fields(paths: Paths) -> Object:
-    """The FieldsV1 of a set. O(paths x depth); objects whose managers own the same share one, so it is read-only."""
+    """The FieldsV1 of a set. The result is cached and shared, so do not modify it. O(paths x depth)."""
     root: Object = {}
     for path in sorted(paths, key=_sort_key):
         node = root
@@ -38,7 +38,7 @@ def _sort_key(path: Path) -> tuple[tuple[int, str], ...]:
 
 
 def set_order(path: Path) -> tuple[tuple[int, int, str], ...]:
-    """A key that sorts paths as upstream walks a set: at each level first what ends there, then what goes on."""
+    """A sort key for upstream's iteration order: at each level, members come before children."""
     last = len(path) - 1
     return tuple((int(depth != last), _RANKS.get(element[:1], 4), element) for depth, element in enumerate(path))
 
@@ -50,7 +50,7 @@ def _without_lone_dots(node: Object) -> Object:
 
 
 def from_fields(fields: Any) -> Paths:
-    """The set of a FieldsV1. Raises ValueError when it is none."""
+    """Parse FieldsV1 into a set. Raises ValueError if it is malformed."""
     found: list[Path] = []
     _collect(fields, (), found)
     return frozenset(found)
@@ -100,7 +100,7 @@ def _shown(element: str) -> str:
 
 
 def without(paths: Paths, prefixes: Iterable[Path]) -> Paths:
-    """The paths that are none of ``prefixes`` and below none of them."""
+    """The paths that are not at or under any of ``prefixes``."""
     unwanted = frozenset(prefixes)
     for length in {len(prefix) for prefix in unwanted}:
         paths = frozenset([path for path in paths if path[:length] not in unwanted])

@@ -1,8 +1,7 @@
-"""Values by their schema: which fields they have, in what two differ, what a merge makes of them, what is left without some fields.
+"""Schema-aware operations for server-side apply: field sets, comparison, merge and removal.
 
-Lists are maps (items known by their keys), sets, or atomic; maps are granular or atomic, as upstream's schema says. What has no
-schema is deduced: maps granular, lists atomic. Objects are compared as the encoder would write them (``api.always``), because Go's
-empty structs count as being there.
+The schema makes a list a map (keyed), a set or atomic, and a map granular or atomic. Without a schema, maps are granular and lists atomic.
+Objects are compared in their serialized form (``api.always``), because Go's empty structs count as present.
 
 Upstream: structured-merge-diff/v6/typed.
 """
@@ -30,7 +29,7 @@ _NO_SET_ITEMS: dict[type, str] = {
 
 
 class Shape(NamedTuple):
-    """What a value is for a merge: ``kind`` is "scalar", "list" or "map"."""
+    """How a value is merged. ``kind`` is "scalar", "list" or "map"."""
 
     kind: str
     atomic: bool = True
@@ -59,7 +58,7 @@ class Invalid(ValueError):
 
 
 def shape_of(at: Field, value: Any) -> Shape:
-    """The shape of a field; of one without a schema, that of its value."""
+    """The shape of a field, deduced from its value if it has no schema."""
     code, map_type = at.code, at.map_type
     if code == "@":
         known = definition(at.ref)
@@ -106,7 +105,7 @@ def element_of(shape: Shape, item: Any) -> str:
 
 
 def _defaulted(shape: Shape) -> tuple[str, ...]:
-    """The keys with a default: a LocalObjectReference's name is "" when it is not there."""
+    """The list keys that have a default. For example, a LocalObjectReference's name defaults to ""."""
     return ("name",) if shape.item.ref.endswith("core.v1.LocalObjectReference") else ()
 
 
@@ -126,7 +125,7 @@ def _fields(value: Any, at: Field, path: Path, found: set[Path]) -> None:
         found.add(path)
     elif shape.kind == "list":
         for element, items in _by_element(shape, value).items():
-            if len(items) == 1:  # of items with the same keys nobody owns the fields
+            if len(items) == 1:  # items with duplicate keys contribute no nested fields
                 _fields(items[0], shape.item, (*path, element), found)
             found.add((*path, element))
     else:
@@ -239,7 +238,7 @@ def equal(left: Any, right: Any) -> bool:
 
 
 def merge(live: Any, applied: Any, at: Field) -> Any:
-    """``live`` with everything that ``applied`` says. Lists keep the order of ``applied``, with what only ``live`` has in between."""
+    """Merge ``applied`` into ``live``. Lists follow the order of ``applied``, interleaved with the items that only ``live`` has."""
     if applied is MISSING:
         return live
     if live is MISSING or _changes_type(live, applied):
@@ -274,7 +273,7 @@ def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]
                 left, right, next_shared = left + 1, right + 1, next_shared + 1
                 continue
             if element in right_items and next_shared < len(shared) and shared[next_shared] != element:
-                left += 1  # shared, but its turn comes later
+                left += 1  # in both lists, but ``applied`` places it later
                 continue
         if left < len(lefts):
             element = lefts[left]
@@ -298,7 +297,7 @@ def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]
 
 
 def remove(value: Any, paths: Paths, at: Field) -> Any:
-    """``value`` without the fields at ``paths``. A map or list of which nothing is left stays, empty (since v1.36)."""
+    """``value`` without the fields at ``paths``. A map or list that becomes empty is kept (since v1.36)."""
     return _remove(value, _trie(paths), at)
 
 
@@ -336,7 +335,7 @@ def _remove(value: Any, unwanted: Object, at: Field) -> Any:
 
 
 def with_named_fields(paths: Paths, at: Field) -> Paths:
-    """The set with every struct field above one of its paths in it too."""
+    """Extend a set with every struct field that is an ancestor of one of its paths."""
     found = set(paths)
     for path in paths:
         here = at
@@ -352,7 +351,7 @@ def with_named_fields(paths: Paths, at: Field) -> Paths:
     return frozenset(found)
 
 
-# -- does it fit -------------------------------------------------------------------------------------------------------------------
+# -- validation --
 
 
 def check(value: Any, at: Field) -> None:
@@ -380,7 +379,7 @@ def _check(value: Any, at: Field, path: Path) -> Iterator[str]:
             below = (*path, field(str(name)))
             if shape.fields is not None and name not in shape.fields and not shape.is_open:
                 yield f"{shown(below)}: field not declared in schema"
-                return  # as upstream: nobody looks at the rest of this map
+                return  # upstream also skips the rest of this map
             yield from _check(item, _child(shape, name), below)
 
 

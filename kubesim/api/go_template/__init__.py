@@ -2,8 +2,8 @@
 
     Template("{{ range .items }}{{ .name | Quote }} {{ end }}", {"Quote": ...}).render(data)
 
-JSON-shaped values go in, a text comes out. A function that is not known is an error when the template is read, with its line.
-Rejected: Jinja and its relatives, which read another language; Go's own through a binding, which needs a Go compiler.
+A template renders JSON values to a string. An unknown function is a parse error with a line number. Jinja implements a different language,
+and a binding to Go's package would need a Go compiler.
 
 Specification: pkg.go.dev/text/template; functions of Masterminds/sprig that take and return plain values (``functions.py``).
 """

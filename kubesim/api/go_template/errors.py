@@ -1,8 +1,8 @@
-"""What is wrong with a template, and in which of its lines."""
+"""The error type of templates."""
 
 
 class TemplateError(ValueError):
-    """A template that cannot be read, or not with this data; ``line`` counts from 1."""
+    """A template failed to parse or render. ``line`` counts from 1."""
 
     def __init__(self, line: int, message: str) -> None:
         super().__init__(f"line {line}: {message}")

@@ -1,6 +1,6 @@
-"""Run the nodes of a template. Each node is compiled once into a closure, for a Stage is played for every Pod.
+"""Template execution. Each node is compiled once into a closure, because a kwok Stage is rendered for every Pod.
 
-A missing field of a map is nil and prints as ``<no value>``; nil, zero and what is empty are false. Upstream: Go's text/template/exec.go.
+A missing map key is nil and prints as ``<no value>``. Nil, zero and empty values are false.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -33,7 +33,7 @@ SHORT_CIRCUITS = ("and", "or")
 
 
 class Frame:
-    """Where a template stands: dot, the variables in their order, what was written, how deep it is in calls."""
+    """Execution state: dot, the variable stack, the output so far and the call depth."""
 
     __slots__ = ("depth", "dot", "out", "variables")
 
@@ -45,11 +45,11 @@ class Frame:
 
 
 Value = Callable[[Frame], Any]
-Step = Callable[[Frame], str | None]  # None, or "break" and "continue" on their way to the loop
+Step = Callable[[Frame], str | None]  # None, or "break" or "continue" for the enclosing loop
 
 
 class Template:
-    """A template that was read. Raises TemplateError when there is something in it that is not understood."""
+    """A parsed template. Raises TemplateError for invalid or unsupported syntax."""
 
     def __init__(self, source: str, functions: Mapping[str, Callable[..., Any]] | None = None) -> None:
         self._functions = {**FUNCTIONS, **(functions or {})}
@@ -63,7 +63,7 @@ class Template:
             raise TemplateError(1, "the template is nested too deeply") from None
 
     def render(self, data: Any) -> str:
-        """The text for JSON-shaped data. Raises TemplateError."""
+        """Render the template with JSON data. Raises TemplateError."""
         out: list[str] = []
         try:
             self._run(Frame(data, out, 0))
@@ -76,7 +76,7 @@ class Template:
     # -- actions --
 
     def _block(self, nodes: Sequence[Node]) -> Step:
-        """Nodes one after the other; the variables that they declare end with them."""
+        """Compile a sequence of nodes. Variables declared in it go out of scope at its end."""
         steps = [self._step(node) for node in nodes]
 
         def run(frame: Frame) -> str | None:
@@ -198,7 +198,7 @@ def _setter(line: int, name: str, value: Value, declares: bool) -> Step:
 
 
 def _first(values: Sequence[Value], truth: bool) -> Value:
-    """``or``: the first that is true, ``and``: the first that is not; else the last. The others are not asked."""
+    """Short-circuit ``or`` and ``and``: return the first true (``or``) or false (``and``) argument, else the last."""
 
     def run(frame: Frame) -> Any:
         found = None

@@ -1,6 +1,7 @@
-"""The functions of templates: Go's own, and those of Masterminds/sprig that make plain values of plain values.
+"""Template functions: Go's built-ins and the pure functions of Masterminds/sprig.
 
-Whatever depends on time, randomness, files or the network is not here, nor what changes its arguments: who renders gives it.
+Functions that use time, randomness, files or the network, or that mutate their arguments, must be supplied by the caller.
+
 Upstream: Go's text/template/funcs.go, sprig's functions.go.
 """
 
@@ -42,7 +43,7 @@ def _kind(value: Any) -> str:
 
 
 def _equal(value: Any, *others: Any) -> bool:
-    """Whether the first is one of the others; nil is equal to nil only, kinds that cannot be compared are an error."""
+    """Whether the first argument equals any other. Nil equals only nil; incomparable types are an error."""
     if not others:
         raise TypeError("missing argument for comparison")
     for other in others:
@@ -91,7 +92,7 @@ def _format(pattern: str, *values: Any) -> str:
 
 
 def _integer(value: Any) -> int:
-    """sprig casts what it counts with: texts are read, what is no number is zero."""
+    """Cast to an integer as sprig does: strings are parsed, and non-numeric values become zero."""
     try:
         return int(float(value)) if isinstance(value, str) and "." in value else int(value or 0)
     except (TypeError, ValueError):
@@ -147,7 +148,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "int64": _integer,
     "atoi": _integer,
     "until": lambda count: list(range(bounded(_integer(count)))),
-    # sprig: texts
+    # sprig: strings
     "toString": _text,
     "quote": lambda *values: " ".join(json.dumps(_text(value), ensure_ascii=False) for value in values if value is not None),
     "squote": lambda *values: " ".join(f"'{_text(value)}'" for value in values if value is not None),

@@ -1,4 +1,4 @@
-"""From the text of a template to its nodes. Upstream: Go's text/template/parse (lex.go, parse.go)."""
+"""The parser of Go templates."""
 
 import re
 from typing import Any, NamedTuple
@@ -19,7 +19,7 @@ _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v
 
 
 class Token(NamedTuple):
-    """``kind`` is a group of the pattern above; ``spaced``: a space stands before it."""
+    """``kind`` is a group name of the token pattern. ``spaced`` means that whitespace precedes the token."""
 
     kind: str
     text: str
@@ -27,7 +27,7 @@ class Token(NamedTuple):
 
 
 class Node(NamedTuple):
-    """An action or a value: its kind, its line, and what belongs to the kind."""
+    """An action or a value, with its kind, line and kind-specific parts."""
 
     kind: str
     line: int
@@ -35,7 +35,7 @@ class Node(NamedTuple):
 
 
 class Action(NamedTuple):
-    """A piece of the source: a text (``tokens`` None) or what stands between braces."""
+    """A piece of the source: literal text (``tokens`` is None) or the contents of ``{{ }}``."""
 
     line: int
     text: str
@@ -43,7 +43,7 @@ class Action(NamedTuple):
 
 
 def split(source: str) -> list[Action]:
-    """Texts and actions in turn; trim markers have trimmed their neighbours, comments are gone."""
+    """Split the source into text and actions, applying trim markers and dropping comments."""
     found: list[Action] = []
     at, trims = 0, False
     while True:
@@ -118,7 +118,7 @@ class _Parser:
     # -- actions --
 
     def nodes(self, ends: tuple[str, ...]) -> tuple[tuple[Node, ...], str]:
-        """Nodes up to an action that begins with one of ``ends``, and which one; its further tokens are left to be read."""
+        """Parse nodes up to an action that starts with a keyword in ``ends``. Also returns the keyword; its arguments stay unread."""
         found: list[Node] = []
         opened = self.line
         self.depth += 1

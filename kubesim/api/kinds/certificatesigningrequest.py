@@ -58,7 +58,7 @@ def _decoded(text: str | None) -> bytes:
 
 
 def _signer_errors(signer: str, path: str) -> list[FieldError]:
-    """A signer is a domain of two labels or more, a slash, and a subdomain; of each side the first wrong label is told."""
+    """A signer name is a domain of two or more labels, a slash and a subdomain. Reports the first invalid label of each."""
     if signer == LEGACY_SIGNER:
         return [field.invalid(path, signer, "the legacy signerName is not allowed via this API version")]
     if not signer:
@@ -99,21 +99,21 @@ def _condition_errors(request: Object) -> list[FieldError]:
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
-    """Neither spec nor status changes here."""
+    """An update of the main resource changes neither spec nor status."""
     kept = {**new, "spec": old.get("spec", {})}
     kept.pop("status", None)
     return {**kept, "status": old["status"]} if "status" in old else kept
 
 
 def prepare_approval(new: Object, old: Object) -> Object:
-    """The stored request with the conditions of ``new``, and nothing else of it but its metadata."""
+    """Take only the metadata and the conditions from ``new``; the rest stays as stored."""
     conditions = get_in(new, "status", "conditions")
     status = {key: value for key, value in (old.get("status") or {}).items() if key != "conditions"}
     return {**old, "metadata": new["metadata"], "status": {**status, "conditions": conditions} if conditions else status}
 
 
 def with_times(request: Object, old: Object, now: str) -> Object:
-    """The request whose conditions all say since when; one that was there with this status keeps its time."""
+    """Fill in missing condition timestamps. A condition whose status is unchanged keeps its transition time."""
     conditions = get_in(request, "status", "conditions")
     if not conditions:
         return request
@@ -127,7 +127,7 @@ def with_times(request: Object, old: Object, now: str) -> Object:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """A decision stays as it was made."""
+    """A status update cannot change the Approved and Denied conditions."""
     kept = keep_all_but_status(new, old)
     conditions = get_in(kept, "status", "conditions")
     if not conditions:
@@ -141,7 +141,7 @@ def _of_type(request: Object, name: str) -> list[Object]:
 
 
 def _removal_errors(new: Object, old: Object) -> list[FieldError]:
-    """What was decided cannot be taken back."""
+    """Errors for conditions that an update may not remove."""
     return [
         field.forbidden("status.conditions", f"updates may not remove a condition of type {field.quote(name)}")
         for name in FINAL
@@ -155,7 +155,7 @@ def approval_errors(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    """A decision is made through approval, not through status; a certificate is written once."""
+    """Approval and denial require the approval subresource, and the certificate is immutable once set."""
     before, after = get_in(old, "status", "certificate"), get_in(new, "status", "certificate")
     wrong = [*_validate(new)]
     if after and after != before and (problem := _certificate_problem(_decoded(after))):
@@ -170,7 +170,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _certificate_problem(text: bytes) -> str:
-    """What a certificate's PEM blocks have against them; what is inside is not looked at."""
+    """Check the PEM blocks of a certificate, without parsing their contents."""
     types = [found.decode() for found in _PEM_TYPES(text)]
     other = next((name for name in types if name != "CERTIFICATE"), None)
     if other is not None:

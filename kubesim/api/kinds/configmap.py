@@ -1,4 +1,4 @@
-"""ConfigMap: strings and bytes by key, at most 1 MiB; immutable when it says so. Upstream: ValidateConfigMap."""
+"""ConfigMap: strings and bytes by key, at most 1 MiB, optionally immutable."""
 
 from collections.abc import Sequence
 

@@ -1,11 +1,11 @@
-"""What a kind is: a frozen description plus pure functions that the apiserver calls in one fixed order.
+"""The ``Kind`` interface: metadata and pure strategy functions, which the apiserver calls in a fixed order.
 
 create: ``default`` -> admission (mutating) -> ``prepare_create`` -> ``validate`` -> admission (validating) -> store
 update: ``default`` -> admission -> ``prepare_update`` -> ``validate`` + ``validate_update`` -> admission -> store
 
-Every function gets plain JSON-shaped dicts. ``default`` and the ``prepare`` functions return a new object that shares what did
-not change (never write into an argument: it may be shared with the store or with a thousand Pods of one template);
-the ``validate`` functions return field errors in upstream's order and change nothing.
+All functions take plain JSON dicts and must not modify them, because they may be shared with the store or with other Pods of a template.
+``default`` and the ``prepare`` functions return a new object that shares the unchanged parts. The ``validate`` functions return field
+errors in upstream's order.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -19,7 +19,7 @@ from kubesim.types import Object
 class Column(NamedTuple):
     """A printer column of ``kubectl get``: ``cell(obj, now_ns)`` gives a JSON value; priority > 0 is shown by ``-o wide`` only.
 
-    A column without a name is a cell without a head, as one of upstream's printers has it.
+    A column without a name produces a cell without a header, as one upstream printer does.
     """
 
     name: str
@@ -58,28 +58,28 @@ class Kind:
     default: Callable[[Object], Object] = _same
     prepare_create: Callable[[Object], Object] = _same
     prepare_update: Callable[[Object, Object], Object] = _keep_new  # (new, old): keeps status, bumps nothing
-    prepare_status: Callable[[Object, Object], Object] = _keep_new  # (new, old) for the status subresource: an object of its own
+    prepare_status: Callable[[Object, Object], Object] = _keep_new  # (new, old) for the status subresource: returns a new object
     validate: Callable[[Object], Sequence[FieldError]] = _no_errors
-    validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # beside ``validate``, for a new object only
+    validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # runs on create, in addition to ``validate``
     validate_update: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     validate_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors  # checks that simulated components skip
     columns: tuple[Column, ...] = ()
-    row_order: Callable[[Object], Any] | None = None  # the key by which a table sorts its rows, if not as the list has them
-    field_annotations: tuple[str, ...] = ()  # that are fields of the internal type: answers made of it do not show them
+    row_order: Callable[[Object], Any] | None = None  # sort key for table rows; default: list order
+    field_annotations: tuple[str, ...] = ()  # annotations that are fields of the internal type, and so are hidden in responses
     selectable_fields: Mapping[str, Callable[[Object], str]] = field(default_factory=dict)  # beside metadata.name and .namespace
-    has_generation: bool = True  # metadata.generation is 1 at birth and grows when the spec changes
+    has_generation: bool = True  # metadata.generation starts at 1 and increases when the spec changes
     allow_unconditional_update: bool = True
-    update_order: str = "MSmu"  # in which an update is judged, see ``parts.judgement``
-    generates_names: bool = True  # False: a generateName is taken as it is, as upstream does where names mean something
+    update_order: str = "MSmu"  # the order of the update validation steps (``parts.judgement``)
+    generates_names: bool = True  # False: generateName gets no random suffix, as upstream does for meaningful names
     allow_create_on_update: bool = False
     scale: Mapping[str, str] | None = None  # of a custom resource: the JSON paths of its scale subresource
     verbatim_fields: tuple[str, ...] = ()  # that upstream keeps as bytes (``kubesim.api.verbatim``)
-    refuses_create: str = ""  # why no object may be created now
+    refuses_create: str = ""  # if set, creates are rejected for this reason
     is_custom: bool = False  # defined by a CustomResourceDefinition
     defaults_on_read: bool = False  # a stored object may lack defaults, such as those that its definition got later
     in_version: Callable[[str], "Kind | None"] | None = None  # (apiVersion): with the defaults and validation of another served version
-    prepare_delete: Callable[[Object, str], Object] | None = None  # (obj, now): what a first delete makes of it, instead of deleting it
+    prepare_delete: Callable[[Object, str], Object] | None = None  # (obj, now): the first delete stores this result instead
     default_grace_period_seconds: Callable[[Object], int] | None = None  # Pods only: graceful deletion
     resource: str = ""  # "plural" or "plural.group": the key of the registry, filled in below
 

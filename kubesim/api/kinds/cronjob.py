@@ -17,7 +17,7 @@ from kubesim.api.kinds.parts.table import NONE
 from kubesim.types import Object
 
 POLICIES = ("Allow", "Forbid", "Replace")
-NAME_SIZE_MAX = 52  # a Job's name gets eleven characters more
+NAME_SIZE_MAX = 52  # Job names add an 11-character suffix
 _SPEC = {"concurrencyPolicy": "Allow", "suspend": False, "successfulJobsHistoryLimit": 3, "failedJobsHistoryLimit": 1}
 _ZONE_WRONG = "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
 _ZONE_PART = re.compile(r"[A-Za-z.\-_0-9+]{1,14}\Z")

@@ -33,7 +33,7 @@ def _default_spec(spec: Object) -> Object:
 
 
 def _prepare_create(driver: Object) -> Object:
-    """A driver is born without a generation; its first change begins the first."""
+    """A new CSIDriver has no generation. The first change sets it to 1."""
     return {**driver, "metadata": {key: value for key, value in driver["metadata"].items() if key != "generation"}}
 
 

@@ -45,14 +45,14 @@ def _default(definition: Object) -> Object:
 
 
 def _prepare_create(definition: Object) -> Object:
-    """A new definition has accepted no names; it has stored its storage version."""
+    """A new CRD has no accepted names, and ``storedVersions`` holds its storage version."""
     status: Object = {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}}
     stored = [version.get("name", "") for version in definition.get("spec", {}).get("versions") or () if version.get("storage")]
     return {**definition, "status": {**status, "storedVersions": stored[:1] or None}}
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
-    """The status stays; a new storage version is remembered as stored."""
+    """Keep the status, and add a new storage version to ``storedVersions``."""
     status = old.get("status") or {}
     stored = list(status.get("storedVersions") or ())
     current = [each.get("name", "") for each in new["spec"].get("versions") or () if each.get("storage")]
@@ -69,7 +69,7 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 
 def prepare_delete(definition: Object, now: str) -> Object:
-    """What a first delete makes of a definition: it is marked and waits until its objects are gone."""
+    """The first delete marks the CRD as terminating. It stays until its custom resources are deleted."""
     metadata = {**definition["metadata"], "deletionTimestamp": now, "resourceVersion": ""}
     finalizers = list(metadata.get("finalizers") or ())
     metadata["finalizers"] = finalizers if FINALIZER in finalizers else [*finalizers, FINALIZER]
@@ -83,7 +83,7 @@ def prepare_delete(definition: Object, now: str) -> Object:
 
 
 def hoisted(spec: Object) -> tuple[Object, list[Object]]:
-    """The spec as upstream's internal type has it: what is the same in all versions stands at the top, and not in the versions."""
+    """The spec in upstream's internal form: settings that are identical in all versions move to the top level."""
     versions = [dict(version) for version in spec.get("versions") or ()]
     top: Object = {}
     for name in HOISTED if versions else ():
@@ -115,7 +115,7 @@ def _validate(definition: Object) -> Sequence[FieldError]:
 
 
 def _own_name_errors(definition: Object) -> Sequence[FieldError]:
-    """A new definition is called as what it defines; of an old one the plural cannot change."""
+    """A CRD must be named ``<plural>.<group>``. On update the plural is immutable."""
     spec, name = definition.get("spec") or {}, definition["metadata"].get("name", "")
     is_new = (definition.get("status") or {}).get("conditions") is None
     if not is_new or name == f"{(spec.get('names') or {}).get('plural', '')}.{spec.get('group', '')}":
@@ -159,7 +159,7 @@ def _schema(given: Object) -> Any:
 
 
 def _versions_errors(top: Object, versions: list[Object]) -> Iterator[FieldError]:
-    """What is wrong with the versions, each by itself and all together."""
+    """Validate each version and the list as a whole."""
     for index, version in enumerate(versions):
         if _schema(top) is None and _schema(version) is None:
             yield field.required(f"spec.versions[{index}].schema.openAPIV3Schema")
@@ -198,7 +198,7 @@ def _deprecation_errors(version: Object, path: str) -> Iterator[FieldError]:
 
 
 def _conversion_errors(conversion: Object, path: str) -> Iterator[FieldError]:
-    """Upstream's internal type, whose paths are told, has no ``webhook`` around the client and the versions."""
+    """Validate ``spec.conversion``. Error paths follow the internal type, which has no ``webhook`` level."""
     strategy, webhook = conversion.get("strategy", ""), conversion.get("webhook") or {}
     if not strategy:
         yield field.required(f"{path}.strategy")
@@ -264,7 +264,7 @@ def _name_errors(given: Object, path: str = "spec.names") -> Iterator[FieldError
 
 
 def _part_errors(given: Object, path: str, no_schema: str) -> Iterator[FieldError]:
-    """Subresources, printer columns and selectable fields, of the top or of one version."""
+    """Validate subresources, printer columns and selectable fields, at the top level or in one version."""
     scale = (given.get("subresources") or {}).get("scale")
     if scale is not None:
         for name, roots in SCALE_PATHS.items():

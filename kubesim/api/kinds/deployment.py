@@ -38,7 +38,7 @@ def _default(deployment: Object) -> Object:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """A status write cannot change labels: a Deployment's are its own, not its controller's."""
+    """A status update cannot change a Deployment's labels."""
     kept = keep_all_but_status(new, old)
     labels = old["metadata"].get("labels")
     if new["metadata"].get("labels") is labels:

@@ -46,7 +46,7 @@ def _address_errors(address: Object, path: str) -> list[FieldError]:
     return wrong
 
 
-# All addresses but one are the very same as in the last write.
+# Cached by identity: an update usually changes only one address.
 _is_sound: IdentityMemo[bool] = IdentityMemo(lambda address: not _address_errors(address, ""), JUDGED_MAX)
 
 

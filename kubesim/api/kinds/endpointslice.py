@@ -30,12 +30,12 @@ def _default(endpoint_slice: Object) -> Object:
 
 
 def _prepare(endpoint_slice: Object) -> Object:
-    """The topology of v1beta1 is no part of what a client of v1 writes (upstream's dropTopologyOnV1)."""
+    """Drop the deprecated v1beta1 topology from v1 writes (upstream's dropTopologyOnV1)."""
     return change_each(endpoint_slice, "endpoints", lambda endpoint: without(endpoint, "deprecatedTopology"))
 
 
 def _endpoint_errors(endpoint: Object, address_type: str, path: str, known: Sequence[Any]) -> list[FieldError]:
-    """Errors of an endpoint. Addresses that were there before (``known``: the lists of them) may stay as they are."""
+    """Validate an endpoint. Address lists that the old object had (``known``) are accepted unchanged."""
     wrong: list[FieldError] = []
     addresses = endpoint.get("addresses") or ()
     if not addresses:
@@ -58,7 +58,7 @@ def _endpoint_errors(endpoint: Object, address_type: str, path: str, known: Sequ
     return wrong if node is None else wrong + text_errors(node, f"{path}.nodeName", names.check_dns_subdomain)
 
 
-# By address type. All endpoints but one are the very same as in the last write.
+# Keyed by address type and cached by identity: an update usually changes only one endpoint.
 _errors_as = {type_: IdentityMemo(partial(_endpoint_errors, address_type=type_, path="", known=()), JUDGED_MAX) for type_ in ADDRESS_TYPES}
 
 

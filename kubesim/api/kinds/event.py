@@ -61,7 +61,7 @@ def _validate(event: Object) -> Sequence[FieldError]:
 
 
 def _reporter_errors(event: Object) -> list[FieldError]:
-    """Errors of an Event of the new kind, which has an ``eventTime``: it says who reports what was done, and why, in few words."""
+    """Validate a new-style Event (one with ``eventTime``): reporter, action and reason are required and limited in length."""
     wrong = text_errors(event.get("reportingComponent") or "", "reportingComponent", names.check_qualified_name)
     if not event.get("reportingComponent"):
         wrong.insert(0, field.required("reportingComponent"))
@@ -102,7 +102,7 @@ def _object_cell(event: Object, now_ns: int) -> str:
 
 
 def _source_cell(event: Object, now_ns: int) -> str:
-    """Component and host, or what the newer API calls them."""
+    """The source component and host, or the reporting controller and instance."""
     source = event.get("source") or {}
     component: str = source.get("component") or event.get("reportingComponent") or ""
     host = source.get("host") or event.get("reportingInstance")

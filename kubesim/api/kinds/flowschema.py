@@ -17,7 +17,7 @@ from kubesim.types import Object
 PRECEDENCE_MAX = 10000
 METHODS = ("ByNamespace", "ByUser")
 EXEMPT = "exempt"
-FIXED = (EXEMPT, "catch-all")  # the server makes these and needs them as they are
+FIXED = (EXEMPT, "catch-all")  # mandatory objects, whose specs cannot be changed
 _METHOD = "io.k8s.api.flowcontrol.v1.FlowDistinguisherMethod"
 
 

@@ -27,7 +27,7 @@ _SOURCES = {
     "Pods": "pods",
     "Resource": "resource",
 }
-_SOURCE_ORDER = ("object", "external", "pods", "resource", "containerResource")  # in which upstream looks at them
+_SOURCE_ORDER = ("object", "external", "pods", "resource", "containerResource")  # upstream's validation order
 _STATUS = {"desiredReplicas": 0, "currentMetrics": None}
 WINDOW_SECONDS_MAX, PERIOD_SECONDS_MAX = 3600, 1800
 
@@ -62,7 +62,7 @@ def _metric_errors(metric: Object, path: str) -> list[FieldError]:
     wrong = wrong + (_source_errors(metric[given[0]], given[0], f"{path}.{given[0]}") if given else [])
     if expected and expected not in given:
         wrong.append(field.required(f"{path}.{expected}", "must populate information for the given metric source"))
-    wrong += unknown  # upstream finds it twice
+    wrong += unknown  # upstream reports it twice
     others = sorted(name for name in given if name != expected) if len(given) > 1 else ()
     return wrong + [field.forbidden(f"{path}.{name}", "must populate the given metric source only") for name in others]
 
@@ -91,7 +91,7 @@ def _container_errors(source: Object, path: str) -> list[FieldError]:
 
 
 def _amount_errors(target: Object, source: str, path: str) -> list[FieldError]:
-    """Which amounts a target of each source must name, and which not at once."""
+    """Validate which target values each metric source requires, and which are mutually exclusive."""
     value, average, utilization = (target.get(name) for name in ("value", "averageValue", "averageUtilization"))
     if source in ("resource", "containerResource"):
         if utilization is None and average is None:
@@ -191,7 +191,7 @@ def _validate(autoscaler: Object) -> Sequence[FieldError]:
 
 
 def _version_errors(autoscaler: Object) -> list[FieldError]:
-    """The version of what is scaled names its group; of the scalable kinds only a ReplicationController has none."""
+    """The scale target's apiVersion must include a group, except for ReplicationController."""
     target = get_in(autoscaler, "spec", "scaleTargetRef") or {}
     version, at_ = target.get("apiVersion") or "", "spec.scaleTargetRef.apiVersion"
     if version.count("/") > 1:
@@ -202,7 +202,7 @@ def _version_errors(autoscaler: Object) -> list[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    """A target that was there before may have any version."""
+    """An unchanged scale target may have any apiVersion."""
     before, after = ([get_in(each, "spec", "scaleTargetRef", name) for name in ("apiVersion", "kind")] for each in (old, new))
     return metadata_update_errors(new, old) + ([] if before == after else _version_errors(new))
 
@@ -228,7 +228,7 @@ def _targets_cell(autoscaler: Object, now_ns: int) -> str:
 
 
 def _target_text(metric: Object, current: Object) -> str:
-    """``current/target`` of a metric. Only a resource is named."""
+    """``current/target`` of a metric. Only resource metrics show their name."""
     name = _SOURCES.get(metric.get("type", ""), "resource")
     target, seen = get_in(metric, name, "target") or {}, get_in(current, name, "current") or {}
     is_resource = name in ("resource", "containerResource")

@@ -37,7 +37,7 @@ def _validate(ingress: Object) -> Sequence[FieldError]:
 
 
 def _validate_create(ingress: Object) -> Sequence[FieldError]:
-    """The annotation of old and the field must agree."""
+    """The legacy ingress class annotation and ``ingressClassName`` must agree."""
     annotation = (ingress["metadata"].get("annotations") or {}).get(CLASS_ANNOTATION)
     chosen = get_in(ingress, "spec", "ingressClassName")
     if annotation is None or chosen is None or annotation == chosen:
@@ -148,7 +148,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _hosts_cell(ingress: Object, now_ns: int) -> str:
-    """The first three hosts; every rule behind them counts as one more, with a host or without."""
+    """The first three hosts and a count of the remaining rules, including those without a host."""
     rules = get_in(ingress, "spec", "rules") or ()
     named = [index for index, rule in enumerate(rules) if rule.get("host")][:HOSTS_SHOWN_MAX]
     if not named:

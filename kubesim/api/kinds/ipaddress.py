@@ -15,7 +15,7 @@ from kubesim.types import Object
 
 
 def check_canonical_ip(text: str) -> list[str]:
-    """An address in the one spelling that is allowed for a name."""
+    """Check that a name is an IP address in canonical form."""
     wrong = names.check_ip(text)
     if wrong:
         return wrong

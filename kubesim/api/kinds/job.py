@@ -1,4 +1,4 @@
-"""Job: the server makes its selector and labels from its uid. Upstream: pkg/registry/batch/job/strategy.go."""
+"""Job. The apiserver generates its selector and labels from its UID."""
 
 from collections.abc import Sequence
 
@@ -30,13 +30,13 @@ def _default(job: Object) -> Object:
 
 
 def _prepare_create(job: Object) -> Object:
-    """Give the Job a selector of its own, unless its user says that the selector is managed by hand."""
+    """Generate the Job's selector, unless ``manualSelector`` is set."""
     prepared = empty_status(job)
     return prepared if get_in(job, "spec", "manualSelector") else _with_selector(prepared)
 
 
 def _with_selector(job: Object) -> Object:
-    """The Job with labels and a selector of its own. What its user wrote there stays, and is judged."""
+    """Add the generated labels and selector. Values that the user set are kept, and validated later."""
     spec = job["spec"]
     template = spec.get("template") or {}
     metadata = template.get("metadata") or {}
@@ -63,7 +63,7 @@ def _own_labels(job: Object) -> dict[str, str]:
 
 
 def _without_shared_labels(job: Object) -> Object:
-    """The Job without labels that it has from its template only: upstream fills those in when it reads what it has stored."""
+    """Drop the labels that were only defaulted from the template. Upstream defaults them again on read."""
     labels = job["metadata"].get("labels")
     if not labels or labels is not get_in(job, "spec", "template", "metadata", "labels"):
         return job
@@ -71,7 +71,7 @@ def _without_shared_labels(job: Object) -> Object:
 
 
 def _generated_selector_errors(job: Object) -> list[FieldError]:
-    """Labels and a selector that the server did not make although it should have."""
+    """Errors for labels or a selector that differ from the generated ones."""
     spec = job["spec"]
     if spec.get("manualSelector") or spec.get("selector") is None:
         return []
@@ -92,12 +92,12 @@ def _generated_selector_errors(job: Object) -> list[FieldError]:
 def _selects(selector_: Object, labels: dict[str, str]) -> bool:
     try:
         return selectors.from_object(selector_).matches(labels)
-    except ValueError:  # which is an error of its own
+    except ValueError:  # reported by another check
         return True
 
 
 def _hostname_errors(job: Object) -> list[FieldError]:
-    """A name that the Pods of an Indexed Job cannot have in their hostnames."""
+    """The name of an Indexed Job must give valid Pod hostnames."""
     name, completions = job["metadata"].get("name", ""), job["spec"].get("completions") or 0
     longest = f"{name}-{completions - 1}"
     if job["spec"].get("completionMode") != INDEXED or completions <= 0 or not names.check_dns_label(longest):
@@ -120,7 +120,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     after, before = new["spec"], old["spec"]
     if after is before:
         return wrong
-    wrong += _spec_errors(after)  # ValidateJobSpecUpdate looks at all of it once more
+    wrong += _spec_errors(after)  # ValidateJobSpecUpdate validates the whole spec again
     wrong += _completions_errors(after, before)
     wrong += immutable_errors(after.get("selector"), before.get("selector"), "spec.selector")
     wrong += _template_update_errors(new, old)
@@ -143,7 +143,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _completions_errors(after: Object, before: Object) -> list[FieldError]:
-    """An Indexed Job grows and shrinks by its completions and parallelism together."""
+    """An Indexed Job's ``completions`` can change only together with ``parallelism``."""
     count, path = after.get("completions"), "spec.completions"
     if after.get("completionMode") != INDEXED:
         return immutable_errors(count, before.get("completions"), path)
@@ -156,7 +156,7 @@ _PLACEMENT = ("nodeSelector", "tolerations", "schedulingGates")
 
 
 def _template_update_errors(new: Object, old: Object) -> list[FieldError]:
-    """The template is fixed, but while the Job is suspended and has no Pods, where they may run and what they ask for can change."""
+    """The template is immutable, except for scheduling directives and resources while the Job is suspended without Pods."""
     after, before = new["spec"].get("template") or {}, old["spec"].get("template") or {}
     if after is before or after == before:
         return []
@@ -173,7 +173,7 @@ def _template_update_errors(new: Object, old: Object) -> list[FieldError]:
 
 
 def _fixed_part(spec: Object) -> Object:
-    """What of a Pod's spec stays as it is even then."""
+    """The part of a Pod spec that is immutable even in a suspended Job."""
     kept = {name: value for name, value in spec.items() if name not in _PLACEMENT}
     kept["affinity"] = {name: value for name, value in (spec.get("affinity") or {}).items() if name != "nodeAffinity"}
     for name in ("containers", "initContainers"):
@@ -182,7 +182,7 @@ def _fixed_part(spec: Object) -> Object:
 
 
 def _status_cell(job: Object, now_ns: int) -> str:
-    """The first condition that is true; a Job on its way out is that, unless it is over."""
+    """The Status column: the first true condition. A Job being deleted shows Terminating unless it has finished."""
     if job["metadata"].get("deletionTimestamp") and not is_true(job, "Complete") and not is_true(job, "Failed"):
         return "Terminating"
     words = ("Complete", "Failed", "Suspended", "FailureTarget", "SuccessCriteriaMet")

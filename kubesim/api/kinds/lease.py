@@ -1,4 +1,4 @@
-"""Lease: who holds something, renewed when. Upstream: pkg/apis/coordination/validation/validation.go."""
+"""Lease."""
 
 from collections.abc import Sequence
 

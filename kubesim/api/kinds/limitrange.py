@@ -57,7 +57,7 @@ def _of(item: Object, kind: str, name: str) -> str | None:
 
 
 def _ratio_errors(name: str, item: Object, path: str) -> list[FieldError]:
-    """How far a limit may be above its request: at least not at all, and not farther than the bounds are apart."""
+    """``maxLimitRequestRatio`` must be at least 1 and at most max / min."""
     ratio, low, high = (_of(item, kind, name) for kind in ("maxLimitRequestRatio", "min", "max"))
     at = f"{path}.maxLimitRequestRatio[{name}]"
     if ratio is None:
@@ -72,7 +72,7 @@ def _ratio_errors(name: str, item: Object, path: str) -> list[FieldError]:
 
 
 def _equal_errors(name: str, item: Object, path: str) -> list[FieldError]:
-    """What cannot be overcommitted is asked for in full."""
+    """For a resource that cannot be overcommitted, the default request must equal the default limit."""
     limit, request = _of(item, "default", name), _of(item, "defaultRequest", name)
     if may_overcommit(name) or limit is None or request is None or quantity.compare(limit, request) == 0:
         return []
@@ -100,7 +100,7 @@ def _item_errors(item: Object, path: str) -> list[FieldError]:
 
 
 def _type_errors(type_: str, path: str) -> list[FieldError]:
-    """What is limited: Pods, containers or claims, or something with a domain."""
+    """The limit type must be Pod, Container, PersistentVolumeClaim or a domain-qualified name."""
     wrong = text_errors(type_, path, names.check_qualified_name)
     if not wrong and "/" not in type_ and type_ not in (POD, CONTAINER, CLAIM):
         wrong.append(field.invalid(path, type_, "must be a standard limit type or fully qualified"))

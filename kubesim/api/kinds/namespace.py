@@ -1,4 +1,4 @@
-"""Namespace: cluster-scoped, born Active with the finalizer ``kubernetes`` in its spec; a label carries its name.
+"""Namespace. A new one is Active, and has the ``kubernetes`` finalizer in its spec and a label with its name.
 
 Upstream: pkg/registry/core/namespace/strategy.go, pkg/apis/core/v1/defaults.go.
 """
@@ -30,7 +30,7 @@ def _prepare_create(namespace: Object) -> Object:
     finalizers = get_in(namespace, "spec", "finalizers") or []
     if FINALIZER not in finalizers:
         finalizers = [*finalizers, FINALIZER]
-    return {**_default(namespace), "spec": {"finalizers": finalizers}, "status": {"phase": "Active"}}  # named by now
+    return {**_default(namespace), "spec": {"finalizers": finalizers}, "status": {"phase": "Active"}}  # a generated name is known by now
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
@@ -39,7 +39,7 @@ def _prepare_update(new: Object, old: Object) -> Object:
 
 
 def finalizer_errors(namespace: Object, path: str) -> list[FieldError]:
-    """Errors of the finalizers of a namespace's spec; ``path`` may have a place for the index."""
+    """Validate ``spec.finalizers``. ``path`` may contain a placeholder for the index."""
     wrong: list[FieldError] = []
     for index, finalizer in enumerate(get_in(namespace, "spec", "finalizers") or ()):
         if "/" not in finalizer and finalizer != "kubernetes":

@@ -103,7 +103,7 @@ def taint_errors(taints: Sequence[Object], path: str) -> list[FieldError]:
     return wrong
 
 
-# New nodes share the taint of those that are not ready; the path is upstream's.
+# Cached by identity, because new Nodes share one not-ready taint. The path is upstream's.
 _known_taint_errors: IdentityMemo[list[FieldError]] = IdentityMemo(lambda taints: taint_errors(taints, "metadata.taints"))
 
 
@@ -111,7 +111,7 @@ def _negative(amounts: Object) -> Object:
     return {name: amount for name, amount in amounts.items() if quantity.parse(quantity.as_text(amount)).nanos < 0}
 
 
-# The nodes of one template share their amounts.
+# Cached by identity, because Nodes from one template share their resource lists.
 _canonical: IdentityMemo[Object] = IdentityMemo(canonical_amounts)
 _known_negative: IdentityMemo[Object] = IdentityMemo(_negative)
 
@@ -146,7 +146,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _fraction_errors(new: Object, old: Object) -> list[FieldError]:
-    """Fractions of Pods and of extended resources."""
+    """Errors for non-integer amounts of Pods and extended resources."""
     wrong: list[FieldError] = []
     for which in ("capacity", "allocatable"):
         for name, amount in (get_in(new, "status", which) or {}).items():
@@ -188,7 +188,7 @@ def _address(node: Object, type_: str) -> str:
 
 
 def _kernel(node: Object, now_ns: int) -> str:
-    """The kernel's version, and the architecture in brackets where the node tells it."""
+    """The kernel version, with the architecture in parentheses if the Node reports it."""
     info = get_in(node, "status", "nodeInfo") or {}
     version = info.get("kernelVersion") or UNKNOWN
     return f"{version} ({info['architecture']})" if info.get("architecture") else version

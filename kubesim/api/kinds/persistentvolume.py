@@ -109,7 +109,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """The time of the last phase moves with the phase; who writes the phase may leave it out."""
+    """Keep the old ``lastPhaseTransitionTime`` if the client omits it and the phase is unchanged."""
     kept = keeping_phase("Pending")(new, old)
     status, before = kept.get("status") or {}, old.get("status") or {}
     if status.get("phase") == before.get("phase") and "lastPhaseTransitionTime" not in status and "lastPhaseTransitionTime" in before:

@@ -39,7 +39,7 @@ def _with_canonical_amounts(status: Object) -> Object:
 
 
 def _with_both_sources(claim: Object, before: Object) -> Object:
-    """What a claim is a copy of stands in two fields, of which old clients know one; ``before`` is the spec that there was."""
+    """Keep ``dataSource`` and ``dataSourceRef`` in sync, since old clients know only the former. ``before`` is the old spec."""
     spec = claim.get("spec") or {}
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     if source is None and reference is None:
@@ -48,7 +48,7 @@ def _with_both_sources(claim: Object, before: Object) -> Object:
         reference = None  # CrossNamespaceVolumeDataSource is off
     is_known = before.get("dataSource") is not None or before.get("dataSourceRef") is not None or reference is not None
     if source is not None and not is_known and (source.get("apiGroup") or "", source.get("kind")) not in _SOURCES:
-        source = None  # upstream forgets what it could not copy from when there was one field
+        source = None  # for compatibility, upstream drops an unsupported dataSource
     if source is not None and reference is None:
         reference = source
     elif source is None and reference is not None and not reference.get("namespace"):
@@ -63,7 +63,7 @@ def _validate(claim: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    """A claim may be bound once and get the class that it was without; a bound one may ask for more."""
+    """Only an unset volume name or storage class may be set. A bound claim may also change its size and attributes class."""
     after, before = new.get("spec") or {}, old.get("spec") or {}
     wrong = metadata_update_errors(new, old)
     if after is before:
@@ -94,7 +94,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _shrink_errors(after: Object, before: Object, capacity: str | None) -> list[FieldError]:
-    """After a failed expansion a claim may ask for less, but for more than it has."""
+    """The request may shrink to recover from a failed expansion, but must stay above the current capacity."""
     now, then = get_in(after, "resources", "requests", "storage"), get_in(before, "resources", "requests", "storage")
     if now is None or then is None or quantity.compare(now, then) >= 0 or capacity is None or quantity.compare(now, capacity) > 0:
         return []

@@ -1,4 +1,4 @@
-"""Pod: born Pending with its QoS class; its spec hardly changes after birth; deletion is graceful.
+"""Pod. A new Pod is Pending and has its QoS class. The spec is mostly immutable, and deletion is graceful.
 
 Upstream: pkg/registry/core/pod/strategy.go, ValidatePod and ValidatePodUpdate in pkg/apis/core/validation/validation.go.
 """
@@ -59,7 +59,7 @@ def _prepare_create(pod: Object) -> Object:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """Status and metadata of ``new``; the QoS class never changes by being left out, and ``podIP`` is the first of ``podIPs``."""
+    """Take status and metadata from ``new``. An omitted QoS class is kept, and ``podIP`` is the first of ``podIPs``."""
     kept = keep_all_but_status(new, old)
     status = kept.get("status") or {}
     if "qosClass" not in status and "qosClass" in (before := old.get("status") or {}):
@@ -73,7 +73,7 @@ def _prepare_status(new: Object, old: Object) -> Object:
     return kept
 
 
-_JUDGED = ("qosClass", "podIPs", "hostIPs", "nominatedNodeName")  # what a status can be refused for, besides a revival
+_JUDGED = ("qosClass", "podIPs", "hostIPs", "nominatedNodeName")  # the validated status fields, besides container states
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
@@ -102,7 +102,7 @@ def _address_errors(addresses: Sequence[Object], name: str) -> list[FieldError]:
 
 
 def _revival_errors(after: Sequence[Object], before: Sequence[Object], spec: Object) -> list[FieldError]:
-    """Containers that have ended for good and are reported as running or waiting again."""
+    """Errors for permanently terminated containers that are reported as running or waiting again."""
     lives_on = {container["name"] for container in spec["containers"] if container.get("restartPolicy")}
     living = {status["name"] for status in after if not (status.get("state") or {}).get("terminated")}
     wrong: list[FieldError] = []
@@ -143,7 +143,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _grace_seconds(pod: Object) -> int:
-    """The grace of a deletion that names none; a Pod that is not on a node, or has ended, goes at once."""
+    """The default grace period of a deletion. An unscheduled or finished Pod is deleted immediately."""
     seconds = get_in(pod, "spec", "terminationGracePeriodSeconds")
     return 30 if seconds is None else seconds
 
@@ -190,7 +190,7 @@ KIND = Kind(
         "spec.hostNetwork": lambda pod: "true" if get_in(pod, "spec", "hostNetwork") else "false",
         "status.phase": _field("status", "phase"),
         "status.podIP": _field("status", "podIP"),
-        "status.podIPs": lambda pod: "",  # known, but no Pod has it, as upstream
+        "status.podIPs": lambda pod: "",  # selectable but always empty, as in upstream
         "status.nominatedNodeName": _field("status", "nominatedNodeName"),
     },
     default_grace_period_seconds=_grace_seconds,

@@ -1,4 +1,4 @@
-"""PodGroup (v1alpha2, gate GenericWorkload): Pods that are scheduled together, and how many of them make it worth while.
+"""PodGroup (v1alpha2, gate GenericWorkload): Pods that are scheduled together, with a minimum count for a gang.
 
 Upstream: pkg/apis/scheduling/{types.go,validation}, pkg/registry/scheduling/podgroup/strategy.go.
 """
@@ -19,7 +19,7 @@ POLICIES = ("basic", "gang")
 
 
 def policy_errors(policy: Mapping[str, Any], path: str) -> list[FieldError]:
-    """What is wrong with a scheduling policy: exactly one, and a gang of at least one Pod."""
+    """Exactly one scheduling policy must be set, and a gang needs at least one Pod."""
     given = [name for name in POLICIES if policy.get(name) is not None]
     if len(given) != 1:
         wanted = "must specify one of: `basic`, `gang`"

@@ -40,7 +40,7 @@ def _validate(priority: Object) -> Sequence[FieldError]:
 
 
 def _system_problem(name: str, value: int, is_default: bool) -> str:
-    """How a class differs from the system's own of its name."""
+    """How a class differs from the built-in system class of the same name."""
     known = SYSTEM_CLASSES.get(name)
     if known is None:
         return f"{name} is not a known system priority class"

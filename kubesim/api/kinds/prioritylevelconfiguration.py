@@ -63,7 +63,7 @@ def _validate(level: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    """The levels that the server makes stay as they are; of "exempt" its shares can change."""
+    """Mandatory priority levels are immutable, except for ``spec.exempt`` of the "exempt" level."""
     name, after, before = old["metadata"]["name"], new.get("spec") or {}, old.get("spec") or {}
     wrong = metadata_update_errors(new, old)
     if name not in (EXEMPT, "catch-all") or after == before:

@@ -1,7 +1,7 @@
-"""The table of all kinds: one file each where something is particular about them, the rest from the resource data.
+"""The registry of kinds. A kind with specific behaviour has a module; the others are generated from the discovery data.
 
-A file of the package ``kinds`` that has ``KIND`` is a kind; two that claim the same resource are a mistake and refused at once. One that
-has a ``GATE``, too, is an alpha kind: served only where that feature gate is on (``kinds_with``).
+Each module in ``kinds`` that defines ``KIND`` is registered, and a duplicate resource is an error. A module that also defines ``GATE`` is
+an alpha kind, served only with that feature gate (``kinds_with``).
 """
 
 import gzip
@@ -22,10 +22,10 @@ from kubesim.api.kinds.parts.shape import keep_all_but_status, keep_status, with
 DATA = "resources-v1.36.json.gz"
 _NOT_KINDS = ("contract", "registry")
 _PATH_NAMED = frozenset(("Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"))
-# Two views of one thing that is stored in the other version or group.
+# Alternative representations of objects that are stored in another version or group.
 _VIEWS = frozenset((("events.k8s.io", "v1", "Event"), ("autoscaling", "v1", "HorizontalPodAutoscaler")))
 
-# What the strategies of kinds without a file of their own say (pkg/registry/*/*/strategy.go).
+# Strategy settings of the kinds that have no module (pkg/registry/*/*/strategy.go).
 _WITH_GENERATION = frozenset((
     "cronjobs.batch", "customresourcedefinitions.apiextensions.k8s.io", "daemonsets.apps", "deviceclasses.resource.k8s.io",
     "flowschemas.flowcontrol.apiserver.k8s.io", "ingressclasses.networking.k8s.io", "ingresses.networking.k8s.io", "jobs.batch",
@@ -77,7 +77,7 @@ class KindRegistry:
         self._sorted = None
 
     def copy(self) -> "KindRegistry":
-        """A registry of its own with the same kinds."""
+        """An independent registry with the same kinds."""
         return KindRegistry(self._by_resource.values())
 
     def by_resource(self, resource: str) -> Kind:
@@ -97,7 +97,7 @@ class KindRegistry:
         return self._by_gvk.get((api_version, kind))
 
     def find(self, word: str) -> Kind | None:
-        """The kind that a person means: a resource, plural, singular, short name or kind, in any case."""
+        """Look up a kind by resource, plural, singular, short name or kind name, ignoring case."""
         if found := self._by_resource.get(word):
             return found
         lowered = word.lower()
@@ -140,7 +140,7 @@ def _schema_name(group: str, version: str, kind: str) -> str:
 
 
 def generic_kind(row: dict[str, Any]) -> Kind:
-    """A kind with nothing particular: stored, listed, checked against its schema and for a good name."""
+    """A kind without specific behaviour: only its schema and name are validated."""
     namespaced, has_status = row["namespaced"], "status" in row.get("subresources", {})
     resource = f"{row['plural']}.{row['group']}" if row["group"] else row["plural"]
     check = names.check_path_segment if row["kind"] in _PATH_NAMED else names.check_dns_subdomain

@@ -1,4 +1,4 @@
-"""ReplicationController: a ReplicaSet of older days, with a plain map as its selector. Upstream: ValidateReplicationController."""
+"""ReplicationController: the predecessor of ReplicaSet, with a plain map as its selector."""
 
 from collections.abc import Sequence
 

@@ -66,7 +66,7 @@ def _conflict_errors(scopes: Sequence[str], spec: Object, path: str) -> list[Fie
 
 
 def _is_unfit(scope: str, name: str) -> bool:
-    """Pods without requests can only be counted; the other scopes of Pods also sum what the Pods ask for."""
+    """Whether a scope cannot track a resource. BestEffort tracks only Pod counts; other Pod scopes also track compute resources."""
     if "/" in name or scope not in SCOPES:
         return False
     if scope == "VolumeAttributesClass":

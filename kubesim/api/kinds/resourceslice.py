@@ -43,7 +43,7 @@ def _validate(slice_: Object) -> Sequence[FieldError]:
 
 
 def _place_errors(spec: Object) -> list[FieldError]:
-    """Where the devices are: in one of four ways."""
+    """Exactly one of the four node selection fields must be set."""
     wrong: list[FieldError] = []
     if spec.get("nodeName") == "":
         wrong.append(field.invalid("spec.nodeName", "", "must be either unset or set to a non-empty string"))

@@ -51,7 +51,7 @@ def _validate(secret: Object) -> Sequence[FieldError]:
 
 
 def _config_errors(data: Object, key: str) -> list[FieldError]:
-    """A registry's credentials are an object in JSON; what is in them is not shown."""
+    """Docker registry credentials must be a JSON object. Errors do not reveal the content."""
     if key not in data:
         return []
     try:

@@ -1,4 +1,4 @@
-"""Service. Addresses and node ports are the apiserver's to allocate; here are defaults and checks.
+"""Defaulting and validation of Services. The apiserver allocates cluster IPs and node ports separately.
 
 Upstream: pkg/apis/core/v1/defaults.go, ValidateService in pkg/apis/core/validation/validation.go, pkg/registry/core/service/strategy.go.
 """

@@ -1,4 +1,4 @@
-"""ServiceAccount: a name for Pods to act under."""
+"""ServiceAccount."""
 
 
 from kubesim.api.kinds.contract import Kind
@@ -9,7 +9,7 @@ from kubesim.types import Object
 
 
 def _prepare(account: Object) -> Object:
-    """Of its Secrets an account keeps the names alone (upstream's cleanSecretReferences)."""
+    """Keep only the name of each Secret reference (upstream's cleanSecretReferences)."""
     return change_each(account, "secrets", lambda secret: {"name": secret["name"]} if secret.get("name") else {})
 
 

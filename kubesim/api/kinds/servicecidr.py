@@ -16,7 +16,7 @@ CIDRS_MAX = 2
 
 
 def _check_canonical_cidr(text: str) -> list[str]:
-    """A network in the one spelling that new fields allow."""
+    """Check that a CIDR is in canonical form, as newer API fields require."""
     wrong = names.check_cidr(text)
     canonical = "" if wrong else str(ip_network(text))
     return wrong or ([] if canonical == text else [f'must be in canonical form ("{canonical}")'])
@@ -41,7 +41,7 @@ def _range_errors(cidrs: list[str]) -> list[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    """The ranges stay as they are; one of the other family may come to a single one."""
+    """CIDRs are immutable, except that a single-stack ServiceCIDR may gain the other IP family."""
     after, before = get_in(new, "spec", "cidrs") or [], get_in(old, "spec", "cidrs") or []
     wrong = metadata_update_errors(new, old)
     if len(after) != len(before) and (len(before), len(after)) != (1, CIDRS_MAX):

@@ -129,7 +129,7 @@ def _validate(stateful_set: Object) -> Sequence[FieldError]:
 
 
 def _validate_create(stateful_set: Object) -> Sequence[FieldError]:
-    """Errors of what cannot change, which only a new object is asked for."""
+    """Validate the immutable fields, which upstream checks only on create."""
     spec = stateful_set["spec"]
     wrong = text_errors(spec["serviceName"], "spec.serviceName", names.check_dns_label) if spec.get("serviceName") else []
     for index, template in enumerate(spec.get("volumeClaimTemplates") or ()):

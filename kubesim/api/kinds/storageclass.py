@@ -33,7 +33,7 @@ def _validate(storage: Object) -> Sequence[FieldError]:
 
 
 def _topology_errors(terms: Sequence[Object]) -> list[FieldError]:
-    """Terms of keys with values, no two alike; upstream does not tell which term it speaks of."""
+    """Validate ``allowedTopologies``, which must not repeat a term. Upstream omits the term's index from errors."""
     path = "allowedTopologies"
     wrong: list[FieldError] = []
     before: list[dict[str, set[str]]] = []
@@ -53,12 +53,12 @@ def _topology_errors(terms: Sequence[Object]) -> list[FieldError]:
 
 
 def provisioner_errors(name: str, path: str) -> list[FieldError]:
-    """Errors of the name of who makes volumes, or changes them; it is judged, and shown, in small letters."""
+    """Validate a provisioner or driver name. It is checked, and shown in errors, in lower case."""
     return text_errors(name.lower(), path, names.check_qualified_name) if name else [field.required(path)]
 
 
 def parameter_errors(parameters: Object) -> list[FieldError]:
-    """Errors of what a class says to its provisioner."""
+    """Validate the ``parameters`` of a class."""
     if len(parameters) > PARAMETERS_MAX:
         return [field.too_long("parameters", PARAMETERS_MAX)]
     wrong = [field.invalid("parameters", key, "field can not be empty.") for key in parameters if not key]
@@ -83,7 +83,7 @@ def is_default(storage: Object) -> bool:
 
 
 def default_of(classes: Iterable[Object]) -> Object | None:
-    """The class that a claim without one gets: of those that are marked the newest, then the first by name."""
+    """The default StorageClass: the newest one marked as default, with ties broken by name."""
     marked = sorted(filter(is_default, classes), key=lambda found: str(found["metadata"]["name"]))
     return max(marked, key=lambda found: str(found["metadata"]["creationTimestamp"]), default=None)
 

@@ -37,7 +37,7 @@ def _validate(attachment: Object) -> Sequence[FieldError]:
 
 
 def _volume_error_errors(problem: Object, path: str) -> list[FieldError]:
-    """Errors of what a driver says went wrong."""
+    """Validate an ``attachError`` or ``detachError``."""
     wrong = [field.too_long(f"{path}.message", MESSAGE_SIZE_MAX)] if len(problem.get("message") or "") > MESSAGE_SIZE_MAX else []
     code = problem.get("errorCode") or 0
     return [*wrong, field.invalid(f"{path}.errorCode", code, ID_WRONG)] if code < 0 else wrong

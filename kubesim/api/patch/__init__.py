@@ -1,7 +1,7 @@
 """Patches: JSON patch (RFC 6902), merge patch (RFC 7386) and Kubernetes' strategic merge patch.
 
-Each takes an object and a decoded patch, writes into neither, and returns the patched object; parts that do not change are shared.
-Errors are the ``ApiError`` that a v1.36 server answers with.
+Each takes an object and a decoded patch, modifies neither, and returns a patched object that shares the unchanged parts. Errors are the
+``ApiError`` that kube-apiserver v1.36 returns.
 """
 
 from kubesim.api.patch.json_patch import PatchFailed, apply_json_patch, apply_operations

@@ -23,7 +23,7 @@ class _Failed(Exception):
 
 
 class PatchFailed(Exception):
-    """The operation that does not apply, in the words of upstream's library."""
+    """An operation failed. The message is that of upstream's library."""
 
     def __init__(self, operation: Object) -> None:
         name, path = operation.get("op"), operation.get("path")
@@ -61,7 +61,7 @@ def apply_json_patch(obj: Object, operations: Any) -> Object:
 
 
 def apply_operations(obj: Object, operations: list[Object]) -> Object:
-    """Apply operations that are maps; raises PatchFailed, which says why, where ``apply_json_patch`` may not tell a client."""
+    """Apply well-formed operations. Raises PatchFailed with the cause, which ``apply_json_patch`` hides from clients."""
     result: Any = obj
     copied_bytes = 0
     for operation in operations:
@@ -130,7 +130,7 @@ def _child(parent: Any, key: str) -> Any:
 
 
 def _get(document: Any, path: list[str]) -> Any:
-    """The value at a path; missing as the last member of a map only."""
+    """The value at a path. Only the final map key may be missing."""
     for key in path[:-1]:
         document = _child(document, key)
         if document is _MISSING or document is None:

@@ -1,6 +1,7 @@
-"""What Go's converter from plain maps to typed objects says of a value that does not fit.
+"""The errors of Go's unstructured-to-typed converter for values of the wrong type.
 
-Strategic merges and server-side applies end there; other bodies are decoded from JSON, whose words ``api.schema`` knows.
+Strategic merge patch and server-side apply use that converter. Other bodies get the JSON decoder's errors (``api.schema``).
+
 Upstream: apimachinery/pkg/runtime/converter.go.
 """
 
@@ -10,12 +11,12 @@ from typing import Any
 from kubesim.api.schema import Problem, go_type
 
 _KINDS = {bool: "bool", str: "string", int: "int64", float: "float64", list: "slice", dict: "map"}
-_OWN_DECODERS = "qtux"  # quantities, times, numbers or texts read themselves, from JSON
+_OWN_DECODERS = "qtux"  # quantities, times and int-or-strings have custom JSON unmarshallers
 _FIELD = re.compile("Go struct field [^ ]+ of")
 
 
 def restore_message(problem: Problem) -> str:
-    """The converter's words for a value of a wrong type."""
+    """The converter's message for a value of the wrong type."""
     value, at = problem.value, problem.at
     kind = _KINDS[type(value)]
     if at.code in _OWN_DECODERS:
@@ -33,7 +34,7 @@ def restore_message(problem: Problem) -> str:
 
 
 def _is_convertible(value: Any, code: str) -> bool:
-    """Whether Go knows how to make one type of the other, though it is refused here: numbers of each other, a text of a whole one."""
+    """Whether Go's reflect considers the types convertible (number to number, integer to string), though the converter refuses."""
     if isinstance(value, bool) or not isinstance(value, (int, float)):
         return False
     return code in "iln" or (code == "s" and isinstance(value, int))

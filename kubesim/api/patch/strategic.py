@@ -45,7 +45,7 @@ def apply_strategic_patch(obj: Object, patch: Any, schema_name: str) -> Object:
 
 
 def _field_of(at: Field, name: str) -> Field:
-    """The schema of a field of a map; unknown ones are replaced as a whole when lists, merged when maps."""
+    """The schema of a map's field. For unknown fields, lists are replaced and maps are merged."""
     if at.code == "@":
         known = definition(at.ref)
         return known.fields.get(name, _ANY) if known else _ANY
@@ -87,7 +87,7 @@ def _replaced_map(patch: Object) -> Object:
 
 
 def _merge_field(result: Object, key: str, value: Any, at: Field, is_less: bool) -> None:
-    """Merge one field; ``is_less``: ``value`` are scalars to take out of a list."""
+    """Merge one field. With ``is_less``, ``value`` holds scalars to delete from a list."""
     old = result.get(key)
     if key not in result or json_kind(old) != json_kind(value) or old is None:
         if is_less:
@@ -109,7 +109,7 @@ def _merge_field(result: Object, key: str, value: Any, at: Field, is_less: bool)
 
 
 def _without_directives(value: Any) -> tuple[Any, bool]:
-    """A value that is new to the object: without the nulls of maps and without maps of a directive; False when it is one itself."""
+    """Strip nulls and directive maps from a newly added value. Gives False if the value is itself a directive map."""
     if isinstance(value, dict):
         if DIRECTIVE in value:
             return None, False
@@ -132,7 +132,7 @@ def _retain_keys(result: Object, patch: Object) -> Object:
 
 
 def _merge_ordered_lists(result: Object, patch: Object, at: Field) -> None:
-    """Merge each list that has a $setElementOrder, and put its items in that order; they are done then."""
+    """Merge and reorder each list that has a $setElementOrder. The field-by-field merge then skips it."""
     for directive in [key for key in patch if key.startswith(ORDER_PREFIX)]:
         order = _as_list(patch.pop(directive))
         name = _list_name(directive, ORDER_PREFIX)
@@ -163,10 +163,9 @@ def _as_list(value: Any) -> list[Any]:
 
 
 def _server_order(original: list[Any], change: list[Any], merged: list[Any], merge_key: str) -> list[Any]:
-    """The order of the server's items as upstream sees it after the merge.
+    """The order of the live items that upstream sees after the merge.
 
-    Upstream deletes in place and appends to what is left, so each new item takes the place of a deleted one in the list that it then takes
-    for the old one.
+    Upstream deletes in place and appends to the same slice, so each new item overwrites a deleted item's slot in the original list.
     """
     identity = _identity(merge_key)
     gone = {identity(item) for item in change if isinstance(item, dict) and item.get(DIRECTIVE) == "delete"}
@@ -177,7 +176,7 @@ def _server_order(original: list[Any], change: list[Any], merged: list[Any], mer
 
 
 def _check_order(change: Sequence[Any], order: Sequence[Any], merge_key: str) -> None:
-    """The items of the patch must appear in the order list, in that order; an empty one says nothing."""
+    """The patch's items must appear in the $setElementOrder list, in the same order. An empty list imposes no order."""
     if not order or not change:
         return
     kept = [item for item in change if not (isinstance(item, dict) and item.get(DIRECTIVE) == "delete")]
@@ -194,7 +193,7 @@ def _check_order(change: Sequence[Any], order: Sequence[Any], merge_key: str) ->
 
 
 def _key_of(item: Any, merge_key: str) -> Any:
-    """What an item of a patch must have to be told apart."""
+    """The merge key's value in a patch item, which must have one."""
     if not merge_key:
         return item
     if not isinstance(item, dict):
@@ -229,7 +228,7 @@ def _merge_list(original: list[Any], patch: list[Any], at: Field, is_less: bool 
 
 
 def _type_of(item: Any) -> type:
-    """The JSON type of an item; what is stored may be of a class that refuses changes."""
+    """The JSON type of an item. Stored values may be instances of read-only subclasses."""
     return next((type_ for type_ in (dict, list) if isinstance(item, type_)), type(item))
 
 
@@ -280,9 +279,9 @@ def _merge_items(original: list[Any], additions: list[Any], at: Field) -> list[A
 
 
 def _in_order(items: list[Any], order: Sequence[Any], server_order: Sequence[Any], merge_key: str) -> list[Any]:
-    """Items of the patch in its order, the server's own in theirs, woven together.
+    """Interleave the patch's items with the live-only items, keeping the order of each.
 
-    A server item goes before a patch item when the server knew both and had it first; else the patch item goes first.
+    A live-only item precedes a patch item only if the live list had both, in that order.
     """
     identity = _identity(merge_key)
     wanted = {identity(item): index for index, item in reversed(list(enumerate(order)))}
@@ -303,7 +302,7 @@ def _in_order(items: list[Any], order: Sequence[Any], server_order: Sequence[Any
 
 
 def _by_place(items: list[Any], place_of: Callable[[Any], int | None]) -> list[Any]:
-    """Sort by place as upstream does: an item without one goes before all others, and any other before it. O(items) when in order."""
+    """Sort by position with upstream's comparison, which is true whenever an item has no position. O(items) if already sorted."""
     result: list[Any] = []
     for item in items:
         place, index = place_of(item), len(result)

@@ -20,7 +20,7 @@ MUTABLE = ("*", "CONNECT", "CREATE", "UPDATE")
 
 
 def policy_errors(policy: Object, environment: Environment) -> list[FieldError]:
-    """Errors of a policy, but for what it does; ``environment`` learns its variables."""
+    """Validate the fields common to both policy kinds, and add the policy's variables to ``environment``."""
     spec = policy.get("spec") or {}
     wrong = metadata_errors(policy, namespaced=False)
     wrong += choice_errors(spec.get("failurePolicy"), "spec.failurePolicy", FAILURE_POLICIES)
@@ -40,7 +40,7 @@ def policy_errors(policy: Object, environment: Environment) -> list[FieldError]:
 
 
 def environment_of(policy: Object) -> Environment:
-    """What the expressions of a policy can name."""
+    """The CEL environment of a policy's expressions."""
     spec = policy.get("spec") or {}
     return Environment(spec.get("paramKind") is not None, has_variables=bool(spec.get("variables")))
 
@@ -68,7 +68,7 @@ def _parameter_kind_errors(kind: Object, path: str) -> list[FieldError]:
 
 
 def operation_errors(match: Object | None, path: str) -> list[FieldError]:
-    """Errors of rules for what a mutating policy cannot do."""
+    """Errors for rule operations that a mutating policy does not support."""
     rules = (match or {}).get("resourceRules") or ()
     operations = [operation for rule in rules for operation in rule.get("operations") or ()]
     return [
@@ -85,12 +85,12 @@ PARAMETER_KIND = Column("ParamKind", "string", _kind_cell)
 
 
 def default_binding(binding: Object) -> Object:
-    """A binding that says what it matches matches it as rules do."""
+    """Default a binding's ``matchResources``, if it has any."""
     return change(binding, "spec", lambda spec: change(spec, "matchResources", default_match))
 
 
 def binding_errors(binding: Object) -> list[FieldError]:
-    """Errors of a binding, but for its actions."""
+    """Validate a binding, except for its ``validationActions``."""
     spec = binding.get("spec") or {}
     wrong = metadata_errors(binding, namespaced=False)
     wrong += required_text_errors(spec.get("policyName"), "spec.policyName", names.check_dns_subdomain)

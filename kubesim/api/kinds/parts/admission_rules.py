@@ -25,7 +25,7 @@ def default_rules(values: Object, name: str) -> Object:
 
 
 def default_match(values: Object) -> Object:
-    """MatchResources (or a webhook): everything matches."""
+    """Default MatchResources (or a webhook) to match everything."""
     filled = fill(values, {"matchPolicy": "Equivalent", **_SELECTORS})
     return default_rules(default_rules(filled, "resourceRules"), "excludeResourceRules")
 
@@ -56,7 +56,7 @@ def _wildcard_errors(values: Sequence[str], path: str, what: str) -> list[FieldE
 
 
 def _resource_errors(resources: Sequence[str], path: str) -> list[FieldError]:
-    """Resources and subresources; a wildcard leaves nothing to say about what it covers."""
+    """Validate resources and subresources. An entry that a wildcard already covers is an error."""
     wrong = [] if resources else [field.required(path)]
     covered: set[str] = set()
     for index, text in enumerate(resources):

@@ -1,4 +1,4 @@
-"""Makers of printer cells: a path, a count, an age of a path."""
+"""Factories for the cell functions of printer columns."""
 
 from collections.abc import Callable
 from typing import Any
@@ -49,7 +49,7 @@ def selector(*path: str) -> Cell:
 
 
 def balancer_addresses(obj: Object) -> list[str]:
-    """Where a load balancer answers for a Service or an Ingress: addresses and host names, each once and sorted."""
+    """The load balancer IPs and hostnames of a Service or Ingress, sorted and without duplicates."""
     entries = get_in(obj, "status", "loadBalancer", "ingress") or ()
     return sorted({entry.get("ip") or entry.get("hostname") or "" for entry in entries} - {""})
 

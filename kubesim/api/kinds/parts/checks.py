@@ -53,18 +53,18 @@ def port_errors(port: int | str | None, path: str) -> list[FieldError]:
 
 
 def no_way_up_errors(path_text: str, path: str) -> list[FieldError]:
-    """A path that goes upwards on its way (validatePathNoBacksteps)."""
+    """A path must not contain ``..`` (validatePathNoBacksteps)."""
     return [field.invalid(path, path_text, "must not contain '..'")] if ".." in path_text.split("/") else []
 
 
 def local_path_errors(path_text: str, path: str) -> list[FieldError]:
-    """A path inside a volume: relative, and never upwards."""
+    """A path inside a volume must be relative and must not contain ``..``."""
     wrong = [field.invalid(path, path_text, "must be a relative path")] if path_text.startswith("/") else []
     return wrong + no_way_up_errors(path_text, path)
 
 
 def inner_path_errors(path_text: str, path: str) -> list[FieldError]:
-    """The path of a file that a volume is made of: those that begin with two dots are the kubelet's own."""
+    """Validate the path of a projected file. Names that start with ``..`` are reserved for the kubelet."""
     wrong = local_path_errors(path_text, path)
     if path_text.startswith("..") and not path_text.startswith("../"):
         wrong.append(field.invalid(path, path_text, "must not start with '..'"))

@@ -1,4 +1,4 @@
-"""Defaults and validation of volume claims, of their own and inside other objects. Upstream: ValidatePersistentVolumeClaimSpec."""
+"""Defaulting and validation of PersistentVolumeClaims and claim templates."""
 
 from collections.abc import Sequence
 
@@ -17,7 +17,7 @@ NOT_POSITIVE = "must be greater than zero"
 
 
 def class_cell(obj: Object, now_ns: int) -> str:
-    """The storage class of a claim or a volume: the annotation of old comes first."""
+    """The storage class of a claim or volume. The beta annotation takes precedence."""
     name: str | None = annotations_of(obj).get("volume.beta.kubernetes.io/storage-class")
     return obj["spec"].get("storageClassName") or "" if name is None else name
 
@@ -58,7 +58,7 @@ def claim_spec_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 def _sources_errors(spec: Object, path: str) -> list[FieldError]:
-    """What a claim is filled from: a claim, or an object of another group. The older of the two fields must say the same."""
+    """Validate ``dataSource`` and ``dataSourceRef``: a claim or a non-core object. If both are set, they must match."""
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     wrong = [] if source is None else _source_errors(source, f"{path}.dataSource")
     wrong += [] if reference is None else _source_errors(reference, f"{path}.dataSourceRef")
@@ -87,7 +87,7 @@ _NOT_IN_TEMPLATES = (  # in the order of ObjectMeta
 
 
 def claim_template_errors(template: Object, path: str) -> list[FieldError]:
-    """Errors of the template of a claim inside a Pod: a spec, and of metadata labels and annotations only."""
+    """Validate an ephemeral volume's claim template. Its metadata may have only labels and annotations."""
     metadata = template.get("metadata") or {}
     wrong = names.annotation_errors(metadata.get("annotations"), f"{path}.metadata.annotations")
     wrong += names.label_errors(metadata.get("labels"), f"{path}.metadata.labels")

@@ -30,7 +30,7 @@ _NOT_FOR_INIT = "may not be set for init containers without restartPolicy=Always
 
 
 class _Pod(NamedTuple):
-    """What the checks of a container must know of its Pod."""
+    """The Pod context that container validation needs."""
 
     volumes: Volumes
     claims: frozenset[str]  # the names of its resource claims
@@ -97,7 +97,7 @@ def _init_errors(containers: Sequence[Object], path: str, pod: _Pod, used: set[s
 
 
 def _ephemeral_errors(containers: Sequence[Object], path: str, pod: _Pod, used: set[str]) -> list[FieldError]:
-    """A container to debug with: it serves nobody, so it has no ports, probes or resources."""
+    """Validate an ephemeral container, which may not have ports, probes or resources."""
     wrong: list[FieldError] = []
     targets = frozenset(used)
     for index, container in enumerate(containers):
@@ -117,7 +117,7 @@ def _ephemeral_errors(containers: Sequence[Object], path: str, pod: _Pod, used: 
 
 
 def _restart_errors(container: Object, path: str) -> list[FieldError]:
-    """A container may have a restart policy of its own, and rules by exit code that go before it."""
+    """Validate a container's ``restartPolicy`` and ``restartPolicyRules``."""
     policy, rules = container.get("restartPolicy"), container.get("restartPolicyRules") or ()
     wrong: list[FieldError] = []
     if policy is not None and policy not in _RESTART_POLICIES:
@@ -141,7 +141,7 @@ def _restart_errors(container: Object, path: str) -> list[FieldError]:
 
 
 def _resize_errors(container: Object, path: str, pod: _Pod) -> list[FieldError]:
-    """What a change of resources does to the running container, each resource once; upstream names no index but for a duplicate."""
+    """Validate ``resizePolicy``: one entry per resource. Upstream includes the index only in duplicate errors."""
     wrong: list[FieldError] = []
     seen: set[str] = set()
     for index, policy in enumerate(container.get("resizePolicy") or ()):
@@ -166,13 +166,13 @@ def _init_resize_errors(container: Object, path: str) -> list[FieldError]:
 
 
 def padded_image_errors(container: Object, path: str) -> list[FieldError]:
-    """An image with white space around it: a template may have one, a Pod not."""
+    """An image with leading or trailing whitespace is invalid in a Pod, but allowed in a template."""
     image = container.get("image", "")
     return [] if image == image.strip() else [field.invalid(f"{path}.image", image, "must not have leading or trailing whitespace")]
 
 
 def _common_errors(container: Object, path: str, pod: _Pod) -> list[FieldError]:
-    """What every kind of container is held to."""
+    """Validation common to regular, init and ephemeral containers."""
     wrong = required_text_errors(container.get("name"), f"{path}.name", names.check_dns_label)
     if not container.get("image"):
         wrong.append(field.required(f"{path}.image"))
@@ -214,7 +214,7 @@ def _ports_errors(ports: Sequence[Object], path: str) -> list[FieldError]:
 
 
 def _host_port_conflicts(containers: Sequence[Object], path: str) -> list[FieldError]:
-    """The same host address, port and protocol twice. Init containers are looked at one by one, each as the first of its list."""
+    """Errors for a repeated host IP, port and protocol. Each init container is checked alone and reported at index 0."""
     wrong: list[FieldError] = []
     seen: set[str] = set()
     for index, container in enumerate(containers):
@@ -229,7 +229,7 @@ def _host_port_conflicts(containers: Sequence[Object], path: str) -> list[FieldE
 
 
 def seccomp_errors(profile: Object | None, path: str) -> list[FieldError]:
-    """A profile of system calls: its type, and its file where it has one (validateSeccompProfileField)."""
+    """Validate a seccomp profile's type and localhost path (validateSeccompProfileField)."""
     if profile is None:
         return []
     type_, file = profile.get("type"), profile.get("localhostProfile")

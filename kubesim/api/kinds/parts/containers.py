@@ -30,7 +30,7 @@ def default_template_container(container: Object) -> Object:
 
 
 def with_requests(container: Object) -> Object:
-    """The default that only a Pod's containers get: requests from limits."""
+    """Default requests from limits. This applies to Pods, not to templates."""
     return change(container, "resources", requests_from_limits)
 
 
@@ -64,10 +64,10 @@ def _milli(text: Any) -> str:
     if not isinstance(text, str):
         return _rounded(text)
     known = _milli_text(text)
-    return text if known == text else known  # the very same text says that nothing was to be done
+    return text if known == text else known  # returning the same string object signals no change
 
 
-@lru_cache(AMOUNTS_MAX)  # a few amounts are those of every node and every container
+@lru_cache(AMOUNTS_MAX)  # most nodes and containers use the same few amounts
 def _milli_text(text: str) -> str:
     return _rounded(text)
 

@@ -10,10 +10,9 @@ IntOrPercent = int | str
 
 
 def scaled(value: IntOrPercent | None, total: int, *, round_up: bool) -> int:
-    """The number a value stands for: itself, or its share of ``total``, rounded as asked (intstr.GetScaledValueFromIntOrPercent).
+    """Resolve an integer or a percentage of ``total`` (intstr.GetScaledValueFromIntOrPercent).
 
-    Raises:
-        ValueError: when a text is not a percentage.
+    Raises ValueError for a string that is not a percentage.
     """
     if value is None:
         return 0

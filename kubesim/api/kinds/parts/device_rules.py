@@ -1,4 +1,4 @@
-"""What claims, classes and slices of devices share: names, selectors, configurations, tolerations.
+"""Validation shared by ResourceClaims, DeviceClasses and ResourceSlices: names, selectors, configurations, tolerations.
 
 Upstream: pkg/apis/resource/validation/validation.go, dynamic-resource-allocation/cel/compile.go.
 """
@@ -29,7 +29,7 @@ _IDENTIFIER_WRONG = (
 
 
 def each_errors(items: Sequence[Any], path: str, judge: Judge, size_max: int = LIST_MAX) -> list[FieldError]:
-    """Errors of every item; of a list that is too long only that."""
+    """Validate each item of a list. If the list is too long, report only that."""
     if len(items) > size_max:
         return [field.too_many(path, len(items), size_max)]
     return [error for index, item in enumerate(items) for error in judge(item, f"{path}[{index}]")]
@@ -41,7 +41,7 @@ def repetition_errors(keys: Sequence[str], path: str) -> list[FieldError]:
 
 
 def selector_errors(selector: Object, path: str) -> list[FieldError]:
-    """A selector of devices: an expression that is true or false of one."""
+    """Validate a device selector, which must be a boolean CEL expression."""
     if selector.get("cel") is None:
         return [field.required(f"{path}.cel")]
     text, at = selector["cel"].get("expression", ""), f"{path}.cel.expression"
@@ -55,7 +55,7 @@ def selector_errors(selector: Object, path: str) -> list[FieldError]:
 
 
 def configuration_errors(configuration: Object, path: str) -> list[FieldError]:
-    """Parameters that only a driver understands."""
+    """Validate an opaque device configuration."""
     opaque, at = configuration.get("opaque"), f"{path}.opaque"
     if opaque is None:
         return [field.required(at)]
@@ -69,7 +69,7 @@ def configuration_errors(configuration: Object, path: str) -> list[FieldError]:
 
 
 def toleration_errors(toleration: Object, path: str) -> list[FieldError]:
-    """A taint of devices that a request puts up with."""
+    """Validate a device toleration."""
     key, operator, value = (toleration.get(name) or "" for name in ("key", "operator", "value"))
     wrong = text_errors(key, f"{path}.key", names.check_qualified_name) if key else []
     if operator == "Exists" and value:

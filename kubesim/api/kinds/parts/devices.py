@@ -1,4 +1,4 @@
-"""Requests for devices: what claims and their templates share. Upstream: pkg/apis/resource/v1/defaults.go, pkg/apis/resource/validation."""
+"""Defaulting and validation of device requests, shared by ResourceClaim and ResourceClaimTemplate."""
 
 from collections.abc import Callable, Sequence
 
@@ -61,7 +61,7 @@ def spec_errors(spec: Object, path: str) -> list[FieldError]:
         for name in ("matchAttribute", "distinctAttribute"):
             if constraint.get(name) is not None:
                 return found + full_name_errors(constraint[name], f"{place}.{name}")
-        # in these words, although none is set
+        # upstream uses this message even when none is set
         why = 'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
         return [*found, field.required(place, why)]
 

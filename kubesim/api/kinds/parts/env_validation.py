@@ -77,7 +77,7 @@ def _key_ref_errors(reference: Object, path: str) -> list[FieldError]:
 
 
 def _file_ref_errors(reference: Object, path: str) -> list[FieldError]:
-    """A variable from a file that another container has left in an emptyDir."""
+    """Validate a ``fileKeyRef``, which reads a variable from a file in an emptyDir volume."""
     wrong = required_text_errors(reference.get("key"), f"{path}.key", names.check_env_name)
     wrong += required_text_errors(reference.get("volumeName"), f"{path}.volumeName", names.check_dns_label)
     file = reference.get("path")
@@ -120,7 +120,7 @@ def env_errors(container: Object, path: str) -> list[FieldError]:
 
 
 def _env_from_errors(source: Object, path: str, whole: str) -> list[FieldError]:
-    """Upstream puts a wrong number of sources at the ``whole`` list."""
+    """Validate an ``envFrom`` entry. Upstream reports a wrong number of sources at the list's path, ``whole``."""
     wrong = text_errors(source["prefix"], f"{path}.prefix", names.check_env_name) if source.get("prefix") else []
     found = [name for name in ("configMapRef", "secretRef") if source.get(name) is not None]
     for name in found:

@@ -1,4 +1,4 @@
-"""Which requests a FlowSchema is about: who asks, and for what. Upstream: pkg/apis/flowcontrol/validation/validation.go."""
+"""Validation of FlowSchema rules: subjects, resource rules and non-resource rules."""
 
 from collections.abc import Sequence
 
@@ -14,7 +14,7 @@ _NAMESPACE = "each member of this list must be '*' or a DNS-1123 label; "
 
 
 def flow_rule_errors(rule: Object, path: str) -> list[FieldError]:
-    """Errors of one rule: its subjects and what they ask for."""
+    """Validate the subjects, resource rules and non-resource rules of one rule."""
     subjects, resources, others = (rule.get(name) or () for name in ("subjects", "resourceRules", "nonResourceRules"))
     wrong = [error for index, subject in enumerate(subjects) for error in _subject_errors(subject, f"{path}.subjects[{index}]")]
     if not subjects:
@@ -29,7 +29,7 @@ def flow_rule_errors(rule: Object, path: str) -> list[FieldError]:
 
 
 def condition_type_errors(new: Object, old: Object) -> list[FieldError]:
-    """Errors of a status: its conditions have types, each another."""
+    """Each status condition must have a unique, non-empty type."""
     types = [condition.get("type") or "" for condition in get_in(new, "status", "conditions") or ()]
     wrong: list[FieldError] = []
     for index, type_ in enumerate(types):
@@ -62,7 +62,7 @@ def _subject_errors(subject: Object, path: str) -> list[FieldError]:
 
 
 def _list_errors(values: Sequence[str], path: str, when_empty: str, what: str) -> list[FieldError]:
-    """A list that must say something, and nothing besides a wildcard."""
+    """The list must not be empty, and a wildcard must be its only entry."""
     if not values:
         return [field.required(path, when_empty)]
     return [field.invalid(path, values, f"if '*' is present, must not specify other {what}")] if "*" in values and len(values) > 1 else []

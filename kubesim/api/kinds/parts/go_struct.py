@@ -1,6 +1,6 @@
-"""Values as Go encodes its internal structs into messages: every field, Go's names, null where nothing is.
+"""Render values as upstream prints internal structs in errors: all fields under their Go names, with null for nil.
 
-A ``Shape`` lists the fields of a struct in Go's order: name in JSON, name in Go, what an absent one looks like, what is inside.
+A ``Shape`` lists a struct's fields in Go's order: JSON name, Go name, zero value and nested shape.
 """
 
 from typing import Any, NamedTuple

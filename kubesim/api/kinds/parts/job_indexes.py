@@ -9,7 +9,7 @@ _NUMBER = re.compile(r"[-+]?[0-9]+\Z")
 
 
 def parse(text: str, completions: int) -> list[Interval]:
-    """First and last index of every interval. Raises ValueError, in upstream's words, unless they increase below ``completions``."""
+    """The first and last index of each interval. Raises upstream's ValueError unless they increase and stay below ``completions``."""
     intervals: list[Interval] = []
     for part in text.split(",") if text else ():
         first, last = _interval(part, completions)
@@ -37,7 +37,7 @@ def _interval(text: str, completions: int) -> Interval:
 
 
 def overlap(left: str, right: str, completions: int) -> int | None:
-    """The first index that is in both; texts that cannot be read overlap with nothing."""
+    """The first index that is in both strings. An unparsable string overlaps with nothing."""
     try:
         pairs = [(a, b) for a in parse(left, completions) for b in parse(right, completions) if a[0] <= b[1] and b[0] <= a[1]]
     except ValueError:

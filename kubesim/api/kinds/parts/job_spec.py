@@ -1,4 +1,4 @@
-"""Defaults and validation of a Job's spec, of its own and in a CronJob. Upstream: pkg/apis/batch/{v1/defaults,validation/validation}.go."""
+"""Defaulting and validation of a JobSpec, in a Job or a CronJob."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""What a report of a Job's status may say: what has ended stays so, and counts fit each other. Most rules hold for what changes only.
+"""Validation of Job status updates: terminal states are final and counts are consistent. Most rules apply only to changed fields.
 
 Upstream: ValidateJobStatusUpdate in pkg/apis/batch/validation/validation.go, getStatusValidationOptions of the strategy.
 """
@@ -75,7 +75,7 @@ def _condition_errors(spec: Object, now: set[str], was: set[str], after: Object,
 
 
 def _end_errors(now: set[str], was: set[str], after: Object, before: Object) -> Iterator[FieldError]:
-    """Times and Pods that do not fit whether the Job has ended."""
+    """Errors for timestamps and Pod counts that contradict whether the Job has finished."""
     is_complete, has_ended = "Complete" in now, not now.isdisjoint(_ENDED)
     ends = has_ended == was.isdisjoint(_ENDED)
     start, end = after.get("startTime"), after.get("completionTime")
@@ -131,7 +131,7 @@ def _index_errors(spec: Object, after: Object, before: Object) -> Iterator[Field
 
 
 def _transition_errors(spec: Object, now: set[str], was: set[str], after: Object, before: Object) -> Iterator[FieldError]:
-    """What had been reported and is taken back."""
+    """Errors for status values that an update may not revert."""
     for name in ("Failed", "Complete", "FailureTarget"):
         if name in was and name not in now:
             yield field.invalid(_CONDITIONS, field.OMITTED, f"cannot disable the terminal {name}=True condition")

@@ -1,4 +1,4 @@
-"""What is wrong with an update, with every repetition of upstream: clients see each among the causes.
+"""Run a kind's create and update validation in upstream's order. Upstream's duplicate errors are kept, because clients see them.
 
 Upstream: BeforeUpdate in apiserver/pkg/registry/rest/update.go judges what all kinds have in common, then the strategy of the kind
 judges, which may look at the metadata or at the whole object again. ``Kind.update_order`` says in which order, a letter for each part:
@@ -40,7 +40,7 @@ Judge = Callable[[Object], Sequence[FieldError]]
 
 
 def reworded(errors: Sequence[FieldError], judge: Judge, obj: Object, decoded: Object | None) -> Sequence[FieldError]:
-    """The same errors in words for the object with the empty lists and maps that its client has sent: Go tells them from absent ones."""
+    """Render the errors again with the empty lists and maps that the client sent, which Go distinguishes from nil."""
     if not errors or decoded is None:
         return errors
     again = judge(with_empty(obj, decoded))
@@ -48,7 +48,7 @@ def reworded(errors: Sequence[FieldError], judge: Judge, obj: Object, decoded: O
 
 
 def with_empty(obj: Any, decoded: Any) -> Any:
-    """``obj`` with the empty lists and maps of ``decoded`` where it has nothing."""
+    """``obj`` with the empty lists and maps of ``decoded`` restored where it lacks them."""
     if isinstance(obj, dict) and isinstance(decoded, dict):
         missing = {key: value for key, value in decoded.items() if key not in obj and value in ({}, [])}
         return {**{key: with_empty(value, decoded.get(key)) for key, value in obj.items()}, **missing}
@@ -66,5 +66,5 @@ def status_errors(kind: Kind, new: Object, old: Object, is_from_client: bool = T
 
 
 def common_errors(kind: Kind, new: Object, old: Object) -> list[FieldError]:
-    """What every kind's metadata is asked for (validateCommonFields)."""
+    """The metadata validation common to all kinds (validateCommonFields)."""
     return metadata_errors(new, namespaced=kind.namespaced, check=names.check_path_segment) + metadata_update_errors(new, old)

@@ -1,7 +1,6 @@
-"""Labels of the Pod itself that its affinity terms and spread constraints compare with: matchLabelKeys and mismatchLabelKeys.
+"""``matchLabelKeys`` and ``mismatchLabelKeys`` of Pod affinity terms and topology spread constraints.
 
-A new Pod's own values go into the selectors, so that they stay what they were. Upstream: mutatePodAffinity and
-mutateTopologySpreadConstraints in pkg/registry/core/pod/strategy.go, validateMatchLabelKeysAndMismatchLabelKeys.
+The Pod's label values are merged into the selectors on create, so later label changes do not affect them.
 """
 
 from collections.abc import Mapping
@@ -20,7 +19,7 @@ _OPERATORS = (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))
 
 
 def with_own_labels(spec: Object, labels: Mapping[str, str]) -> Object:
-    """A Pod's spec whose selectors ask for the Pod's own values; the very same spec when none has such keys."""
+    """Merge the Pod's label values into its selectors. Returns the same spec if no term has label keys."""
     affinity, constraints = spec.get("affinity"), spec.get(SPREAD)
     if affinity and not affinity.keys().isdisjoint(_AFFINITIES) and _has_keys(affinity):
         terms = {name: _affinity(affinity[name], labels) for name in _AFFINITIES if affinity.get(name)}
@@ -51,7 +50,7 @@ def _term(term: Object, labels: Mapping[str, str]) -> Object:
 
 
 def _selecting(term: Object, labels: Mapping[str, str]) -> Object:
-    """The term with an expression for every key that the Pod has; a missing selector selects nothing and stays missing."""
+    """Add a selector requirement for each key that the Pod has as a label. A nil selector matches nothing and stays nil."""
     selector = term.get("labelSelector")
     own = [(key, operator) for name, operator in _OPERATORS for key in term.get(name) or () if key in labels]
     if not own or selector is None:

@@ -1,4 +1,4 @@
-"""Validation of ``metadata``, the same for every kind but for the syntax of the name.
+"""Validation of ObjectMeta. Only the name syntax differs between kinds.
 
 Upstream: apimachinery/pkg/api/validation/objectmeta.go. The order of checks is upstream's, and so is the order of errors.
 """
@@ -117,10 +117,10 @@ _IMMUTABLE_FIELDS = ("name", "namespace", "uid", "creationTimestamp", "deletionT
 
 
 def metadata_update_errors(new: Object, old: Object) -> list[FieldError]:
-    """Errors of a change of metadata; what is the very same dict or list as before is not looked at again."""
+    """Validate a metadata update. A dict or list that is the same object as before is skipped."""
     after, before = new["metadata"], old["metadata"]
     if equal_except(after, before, "resourceVersion"):
-        return []  # another version and nothing else: what most writes are
+        return []  # the common case: only resourceVersion differs
     wrong: list[FieldError] = []
     if before.get("deletionTimestamp") is not None:
         kept = before.get("finalizers") or ()
@@ -149,7 +149,7 @@ def _strings(values: Sequence[str]) -> str:
 
 
 def immutable_errors(new: Any, old: Any, path: str, struct: str = "") -> list[FieldError]:
-    """An error when a field that may not change did; one of a type of its own (``struct``) is shown as Go's struct."""
+    """An error if an immutable field changed. With ``struct``, the value is shown as that Go struct."""
     if new is old or new == old:
         return []
     return [field.invalid(path, as_struct(new, struct) if struct else new, IMMUTABLE)]

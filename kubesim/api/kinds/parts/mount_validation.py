@@ -64,7 +64,7 @@ def _one_mount_errors(mount: Object, at: str, path: str, privileged: bool) -> li
 
 
 def _devices_errors(container: Object, path: str, volumes: Volumes, mounts: Mapping[str, str]) -> list[FieldError]:
-    """Only a claim can be a device."""
+    """Validate ``volumeDevices``. Only a volume backed by a claim can be a block device."""
     wrong: list[FieldError] = []
     seen_names: set[str] = set()
     seen_paths: set[str] = set()

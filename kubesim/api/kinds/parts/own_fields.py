@@ -1,7 +1,8 @@
-"""What each Pod of an owner has for itself: a StatefulSet gives it a host name, a DaemonSet an affinity, the scheduler a node.
+"""Split a Pod spec into its per-Pod fields and the part shared with other Pods of its template.
 
-The spec of such a Pod is a dict of its own, and yet nothing but these fields is new in it. ``shared_part`` is the rest, one dict for all
-Pods of the template, so that what is remembered of a spec by its identity holds for them as for the Pods of a ReplicaSet.
+A StatefulSet sets the hostname, a DaemonSet the affinity and the scheduler the node name, so each such Pod has a separate spec dict.
+``shared_part`` returns one dict with the remaining fields for all Pods of a template. Caches keyed by spec identity then work as they do
+for a ReplicaSet's Pods.
 """
 
 from typing import Any
@@ -27,11 +28,11 @@ def _shared_part(spec: Object) -> Object:
     return found
 
 
-shared_part: IdentityMemo[Object] = IdentityMemo(_shared_part)  # a Pod's spec without the fields of its own; itself when it has none
+shared_part: IdentityMemo[Object] = IdentityMemo(_shared_part)  # a spec without its per-Pod fields; the spec itself if it has none
 
 
 def joined(part: Object, spec: Object) -> Object:
-    """What has become of a shared part, with the own fields of a spec."""
+    """Combine a transformed shared part with the per-Pod fields of a spec."""
     whole = {**part, **{name: spec[name] for name in OWN_FIELDS if name in spec}}
     shared_part.remember(whole, part)
     return whole

@@ -54,7 +54,7 @@ def node_selector_errors(selector: Object, path: str) -> list[FieldError]:
 
 
 def _node_term_errors(term: Object, path: str, *, is_required: bool = True) -> list[FieldError]:
-    """Values that no label can have are errors only where a node must have one of them."""
+    """Validate a node selector term. Invalid label values are errors in a required term, but not in a preferred one."""
     wrong: list[FieldError] = []
     for index, expression in enumerate(term.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{index}]"

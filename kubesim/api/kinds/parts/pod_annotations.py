@@ -1,4 +1,4 @@
-"""Annotations of Pods that upstream reads, and therefore judges: the cost of a deletion, and whose mirror a Pod is.
+"""Validation of the Pod annotations that Kubernetes interprets: the deletion cost and the mirror Pod annotation.
 
 Upstream: ValidatePodSpecificAnnotations and ValidatePodSpecificAnnotationUpdates. Not here: annotations that became fields long ago.
 """
@@ -16,7 +16,7 @@ _COST = re.compile(r"(0|-[0-9]+|[1-9][0-9]*)\Z", re.ASCII)
 
 
 def read_cost(text: str) -> int | None:
-    """The cost that an annotation tells; None when it tells none."""
+    """Parse a deletion cost annotation. Returns None if it is invalid."""
     cost = int(text) if _COST.match(text) else 2**31
     return cost if -(2**31) <= cost < 2**31 else None
 
@@ -33,7 +33,7 @@ def pod_annotation_errors(annotations: Annotations, spec: Object, path: str) -> 
 
 
 def mirror_errors(new: Annotations, old: Annotations) -> list[FieldError]:
-    """A Pod does not become a mirror, nor another's mirror."""
+    """An update may not add, remove or change the mirror Pod annotation."""
     if new.get(MIRROR) == old.get(MIRROR):
         return []
     what = "remove or update" if MIRROR in old else "add"

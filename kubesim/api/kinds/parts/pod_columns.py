@@ -1,4 +1,4 @@
-"""The printer columns of a Pod: its one-word status is a small history of the containers.
+"""The printer columns of a Pod. STATUS is derived from the container statuses.
 
 Upstream: printPod in pkg/printers/internalversion/printers.go.
 """
@@ -20,7 +20,7 @@ def _is_sidecar(container: Object) -> bool:
 
 
 def _init_reason(status: Object, is_sidecar: bool) -> str | None:
-    """The word of an init container at work, empty if it has none; None for one that is in nobody's way."""
+    """The status of an unfinished init container, possibly empty. None if it does not block initialization."""
     state = status.get("state") or {}
     terminated, waiting = state.get("terminated"), state.get("waiting")
     if (terminated is not None and terminated.get("exitCode", 0) == 0) or (is_sidecar and status.get("started")):
@@ -39,7 +39,7 @@ def _end(terminated: Object) -> str:
 
 
 class _Progress(NamedTuple):
-    """How far a Pod is: "Init:..." while an init container is at work, and the statuses that count for READY and RESTARTS."""
+    """A Pod's initialization state: the "Init:..." status, and the container statuses that count for READY and RESTARTS."""
 
     word: str
     of_init: list[Object]
@@ -47,7 +47,7 @@ class _Progress(NamedTuple):
 
 
 def _progress(pod: Object) -> _Progress:
-    """Follow the init containers up to the first at work. Once the Pod is initialized, only sidecars and the others count."""
+    """Scan the init containers up to the first unfinished one. In an initialized Pod, only sidecars and regular containers count."""
     containers = {container["name"]: container for container in get_in(pod, "spec", "initContainers") or ()}
     word, seen = "", []
     for index, status in enumerate(get_in(pod, "status", "initContainerStatuses") or ()):
@@ -63,7 +63,7 @@ def _progress(pod: Object) -> _Progress:
 
 
 def _container_reason(pod: Object, statuses: Sequence[Object], reason: str) -> str:
-    """What the containers say, the first one last: a waiting or terminated one gives the Pod its word."""
+    """The status from a waiting or terminated container. Containers are scanned in reverse, so the first one wins."""
     running, failure = False, ""
     for status in reversed(statuses):
         state = status.get("state") or {}

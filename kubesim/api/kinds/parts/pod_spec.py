@@ -35,7 +35,7 @@ _volumes: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(items, de
 
 
 def _known(memo: IdentityMemo[list[Object]], items: list[Object]) -> list[Object]:
-    """The default of a list; the result is its own default."""
+    """Default a list through a cache. The result is cached as already defaulted."""
     result = memo(items)
     if result is not items:
         memo.remember(result, result)
@@ -72,7 +72,7 @@ def _default_pod(spec: Object) -> Object:
 
 
 def _pod_requests(whole: Object, spec: Object) -> Object:
-    """What a Pod with limits of its own asks for: what its containers ask for, else the limit (defaultPodRequests)."""
+    """Default Pod-level requests to the containers' total, or else to the Pod-level limit (defaultPodRequests)."""
     limits, asked = whole.get("limits") or {}, whole.get("requests") or {}
     if not limits:
         return whole
@@ -91,7 +91,7 @@ def _with_host_port(port: Object) -> Object:
 
 
 class _Defaults:
-    """A default remembered by identity; its results are their own defaults. A hit is one look-up."""
+    """A defaulting function cached by argument identity. Results are cached as already defaulted; a hit is one lookup."""
 
     __slots__ = ("_function", "_memo")
 

@@ -25,7 +25,7 @@ def _default_container(container: Object) -> Object:
 
 
 def client_status_errors(new: Object, old: Object) -> list[FieldError]:
-    """The errors that a simulated kubelet cannot make."""
+    """The status validation that is skipped for simulated kubelets, which cannot make these errors."""
     status = new.get("status") or {}
     wrong = [*_condition_errors(status), *_claim_errors(status, new["spec"]), *_user_errors(status)]
     if (status.get("observedGeneration") or 0) < 0:

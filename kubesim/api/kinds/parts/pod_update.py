@@ -1,4 +1,4 @@
-"""What may change in the spec of a Pod that exists. Upstream: ValidatePodUpdate."""
+"""Validation of Pod spec updates."""
 
 
 from kubesim.api import field
@@ -44,12 +44,12 @@ def spec_update_errors(new: Object, old: Object) -> list[FieldError]:
 
 
 def _present(spec: Object) -> Object:
-    """A spec without what is not there, said in one way or another."""
+    """Normalize a spec for comparison by dropping nulls and empty lists."""
     return {name: value for name, value in spec.items() if value is not None and value != []}
 
 
 def _munged(new: Object, old: Object) -> Object:
-    """The new spec with everything that may change as it was before."""
+    """The new spec with all mutable fields reset to their old values."""
     munged = {**new, **{name: old.get(name) for name in ("activeDeadlineSeconds", "tolerations", "schedulingGates")}}
     if (old.get("terminationGracePeriodSeconds") or 0) < 0 and new.get("terminationGracePeriodSeconds") == 1:
         munged["terminationGracePeriodSeconds"] = old["terminationGracePeriodSeconds"]
@@ -60,7 +60,7 @@ def _munged(new: Object, old: Object) -> Object:
 
 
 def _with_old_affinity(munged: Object, old: Object) -> Object:
-    """The spec of a gated Pod with the affinity to nodes that it had."""
+    """The spec of a scheduling-gated Pod with its old node affinity restored."""
     before, after = old.get("affinity"), munged.get("affinity")
     kept = {name: value for name, value in (after or {}).items() if name != "nodeAffinity"}
     if before and "nodeAffinity" in before:
@@ -69,7 +69,7 @@ def _with_old_affinity(munged: Object, old: Object) -> Object:
 
 
 def _image_errors(containers: list[Object], path: str) -> list[FieldError]:
-    """An image may change, but not go."""
+    """An image may change, but must not be empty."""
     wrong: list[FieldError] = []
     for index, container in enumerate(containers):
         if not container.get("image"):
@@ -91,7 +91,7 @@ def _deadline_errors(new: int | None, old: int | None) -> list[FieldError]:
 
 
 def _toleration_errors(new: list[Object], old: list[Object]) -> list[FieldError]:
-    """Tolerations may be added; of one that is there only tolerationSeconds may change."""
+    """Tolerations may be added. In an existing one, only ``tolerationSeconds`` may change."""
     if new is old:
         return []
     kept = [_without_seconds(toleration) for toleration in new]
@@ -105,7 +105,7 @@ def _without_seconds(toleration: Object) -> Object:
 
 
 def _gate_errors(new: list[Object], old: list[Object]) -> list[FieldError]:
-    """Gates may be taken away only."""
+    """Scheduling gates may only be removed."""
     return [
         field.forbidden(f"spec.schedulingGates[{index}].name", f"only deletion is allowed, but found new scheduling gate '{gate['name']}'")
         for index, gate in enumerate(new)
@@ -114,7 +114,7 @@ def _gate_errors(new: list[Object], old: list[Object]) -> list[FieldError]:
 
 
 def _narrowing_errors(new: Object, old: Object) -> list[FieldError]:
-    """The nodes that a gated Pod may go to can only become fewer."""
+    """The node selector and node affinity of a scheduling-gated Pod may only become stricter."""
     selector = new.get("nodeSelector") or {}
     wrong: list[FieldError] = []
     if any(selector.get(key) != value for key, value in (old.get("nodeSelector") or {}).items()):
@@ -139,7 +139,7 @@ def _required_terms(spec: Object) -> list[Object]:
 
 
 def _only_adds(new: Object, old: Object) -> bool:
-    """Whether a term has all requirements that it had, first. An empty one selects no node and stays empty."""
+    """Whether a term only appends to its old requirements. An empty term matches no Node and must stay empty."""
     kinds = [(new.get(name) or [], old.get(name) or []) for name in ("matchExpressions", "matchFields")]
     if not any(before for _, before in kinds):
         return not any(after for after, _ in kinds)

@@ -68,7 +68,7 @@ def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[Fi
 
 
 def _own_users_errors(spec: Object, path: str) -> list[FieldError]:
-    """A Pod with users of its own cannot share what belongs to the host's."""
+    """A Pod with ``hostUsers: false`` may not use host namespaces or ``volumeDevices``."""
     detail = "when `hostUsers` is false"
     names_ = {"hostNetwork": "hostNetwork", "hostPID": "HostPID", "hostIPC": "HostIPC"}
     wrong = [field.forbidden(f"{path}.{shown}", detail) for name, shown in names_.items() if spec.get(name)]
@@ -76,7 +76,7 @@ def _own_users_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 def _file_variable_errors(spec: Object, path: str) -> list[FieldError]:
-    """Files of variables lie in an emptyDir."""
+    """A ``fileKeyRef`` must refer to an emptyDir volume."""
     wrong: list[FieldError] = []
     volumes: dict[str, Object] = {}
     for container, at in each_container(spec, path):
@@ -134,7 +134,7 @@ def _security_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 def _host_network_errors(spec: Object, path: str, is_pod: bool) -> list[FieldError]:
-    """On the host's network a port of the container is the port of the host; a template may leave that to its Pods."""
+    """With ``hostNetwork``, ``hostPort`` must equal ``containerPort``. A template may leave it unset."""
     wrong: list[FieldError] = []
     for index, container in enumerate(spec.get("containers") or ()):
         for number, port in enumerate(container.get("ports") or ()):
@@ -145,7 +145,7 @@ def _host_network_errors(spec: Object, path: str, is_pod: bool) -> list[FieldErr
     return wrong
 
 
-_HOST_SYSCTLS = (  # a namespace of the host's -> the settings that belong to it
+_HOST_SYSCTLS = (  # host namespace -> its sysctls
     ("hostNetwork", ("net.",)),
     ("hostIPC", ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")),
 )
@@ -206,7 +206,7 @@ def _readiness_gate_errors(gates: Sequence[Object], path: str) -> list[FieldErro
 
 
 def _name_errors(spec: Object, path: str) -> list[FieldError]:
-    """Names of other things, the deadline, the host name."""
+    """Validate the names of referenced objects, the deadline and the hostname."""
     wrong = _subdomain_errors(spec, path, "serviceAccountName") + _subdomain_errors(spec, path, "nodeName")
     deadline = spec.get("activeDeadlineSeconds")
     if deadline is not None and not 1 <= deadline < 2**31:
@@ -227,7 +227,7 @@ def _host_name_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 def own_field_errors(spec: Object, path: str) -> list[FieldError]:
-    """What ``pod_spec_errors`` finds in the fields that are a Pod's own (``own_fields.py``)."""
+    """The part of ``pod_spec_errors`` that covers the per-Pod fields (``own_fields.py``)."""
     affinity = spec.get("affinity")
     wrong = [] if _is_sound(affinity) else affinity_errors(affinity, f"{path}.affinity")
     return wrong + _subdomain_errors(spec, path, "nodeName") + _host_name_errors(spec, path)
@@ -235,7 +235,8 @@ def own_field_errors(spec: Object, path: str) -> list[FieldError]:
 
 _are_tolerations_valid: IdentityMemo[bool] = IdentityMemo(lambda tolerations: not toleration_errors(tolerations, ""))
 _is_spread_valid: IdentityMemo[bool] = IdentityMemo(lambda constraints: not spread_errors(constraints, ""))
-_is_sound: IdentityMemo[bool] = IdentityMemo(lambda affinity: not affinity_errors(affinity, ""))  # the daemons of a node share theirs
+# The DaemonSet Pods of a node share one affinity.
+_is_sound: IdentityMemo[bool] = IdentityMemo(lambda affinity: not affinity_errors(affinity, ""))
 
 
 def _alias_errors(aliases: Sequence[Object], path: str) -> list[FieldError]:
@@ -248,7 +249,7 @@ def _alias_errors(aliases: Sequence[Object], path: str) -> list[FieldError]:
 
 
 def pod_only_errors(spec: Object, path: str) -> list[FieldError]:
-    """What holds for a Pod but not for a template: a token needs a service account to be of, an image has no white space around it."""
+    """Checks for Pods but not templates: a token projection needs a ServiceAccount, and images must not be padded with whitespace."""
     wrong: list[FieldError] = []
     if not spec.get("serviceAccountName"):
         wrong += [

@@ -19,7 +19,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors, required_text_errors, text_errors
 from kubesim.types import Object
 
-_FIELDS = {  # of the types that every expression knows
+_FIELDS = {  # fields of the types available to every expression
     "kubernetes.GroupVersionKind": "group string, version string, kind string",
     "kubernetes.GroupVersionResource": "group string, version string, resource string",
     "kubernetes.UserInfo": "username string, uid string, groups list(string), extra map(string,list(string))",
@@ -56,7 +56,7 @@ MADE = {"Object": Type("type", (APPLIED,)), "JSONPatch": Type("type", PATCHES.pa
 
 
 class Environment:
-    """What an expression may name; ``variables`` grow as they are checked.
+    """The CEL type environment of a policy. Each variable is added to ``variables`` once it is checked.
 
     ``types`` are those of ``object`` and ``params``, where they are known.
     """
@@ -75,7 +75,7 @@ class Environment:
         self.names |= {name: type_.type for name, type_ in types.items()}
 
     def field_of(self, of: Type, name: str) -> Type | None:
-        """The type of an object's field; those of an object that a mutation makes are not known."""
+        """The type of an object's field. Objects that a mutation constructs have untyped fields."""
         if of == VARIABLES:
             return self.variables.get(name)
         if of.of in self._objects:
@@ -88,12 +88,12 @@ class Environment:
         return check(source, self.names if names is None else names, self.field_of).type
 
     def learn(self, name: str, source: str) -> None:
-        """Know a variable; of one that does not compile, only its name. Raises CompileError."""
+        """Declare a variable. If it does not compile, declare only its name and raise CompileError."""
         self.variables[name] = DYN
         self.variables[name] = _kept(self.check(source))
 
     def errors(self, source: str, path: str, wanted: Sequence[Type], names: Mapping[str, Type] | None = None) -> list[FieldError]:
-        """What is wrong with an expression that must have one of the types."""
+        """Validate an expression whose result must have one of the given types."""
         try:
             found = self.check(source, names)
         except CompileError as error:
@@ -113,7 +113,7 @@ def _shown(type_: Type) -> str:
 
 
 def _kept(type_: Type) -> Type:
-    """The type of a variable as others see it: objects are dynamic."""
+    """The type of a variable in later expressions. Object types become dyn."""
     if type_.name in ("list", "map"):
         return type_._replace(parameters=tuple(map(_kept, type_.parameters)))
     return type_ if type_ in SCALARS or type_ in (STRING, BYTES, NULL) else DYN
@@ -137,7 +137,7 @@ def variable_errors(variable: Object, environment: Environment, path: str) -> li
 
 
 def validation_errors(validation: Object, environment: Environment, path: str) -> list[FieldError]:
-    """Errors of a validation: what must be true, and what is said when it is not."""
+    """Validate an entry of ``spec.validations``: its expression and its failure message."""
     text, message_text, message = (validation.get(name) or "" for name in ("expression", "messageExpression", "message"))
     if text.strip():
         wrong = environment.errors(text, f"{path}.expression", (BOOL,))
@@ -156,7 +156,7 @@ def validation_errors(validation: Object, environment: Environment, path: str) -
 
 
 def annotation_errors(annotation: Object, policy: str, environment: Environment, path: str) -> list[FieldError]:
-    """Errors of an audit annotation, which is named after its policy."""
+    """Validate an audit annotation. Its key is prefixed with the policy name."""
     wrong = text_errors(f"{policy}/{annotation.get('key', '')}", f"{path}.key", names.check_qualified_name)
     text = annotation.get("valueExpression") or ""
     if not text.strip():
@@ -175,7 +175,7 @@ def mutation_errors(expression: str, environment: Environment, path: str, result
 
 
 def condition_errors(conditions: Sequence[Object], path: str, *, has_params: bool) -> list[FieldError]:
-    """Errors of match conditions, of a policy or of a webhook. They are judged first and know no variables."""
+    """Validate the match conditions of a policy or webhook. They run first, so they cannot use ``variables``."""
     environment = Environment(has_params, has_variables=False)
     wrong = [field.too_many(path, len(conditions), CONDITIONS_MAX)] if len(conditions) > CONDITIONS_MAX else []
     seen: set[str] = set()

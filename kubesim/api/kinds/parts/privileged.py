@@ -1,4 +1,4 @@
-"""Kinds of a server that runs without ``--allow-privileged``: a privileged container is forbidden, in Pods and in templates of Pods.
+"""Validation without ``--allow-privileged``: privileged containers are forbidden in Pods and Pod templates.
 
 Upstream: pkg/capabilities and pkg/apis/core/validation (ValidateSecurityContext).
 """
@@ -39,7 +39,7 @@ def _strict(kind: Kind) -> Kind:
 
 
 def _merged(errors: Sequence[FieldError], more: Sequence[FieldError]) -> Sequence[FieldError]:
-    """All errors, each of ``more`` before the first one about the same security context, where upstream looks at it."""
+    """Merge two error lists in upstream's order: each of ``more`` precedes the other errors of its security context."""
     merged = list(errors)
     for error in more:
         context = error.field.removesuffix(".privileged")

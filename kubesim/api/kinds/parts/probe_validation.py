@@ -11,7 +11,7 @@ _COUNTS = ("initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThr
 
 
 def _handler_errors(handler: Object, path: str, allowed: tuple[str, ...], grace: int | None = None) -> list[FieldError]:
-    """One handler, no more; each complete."""
+    """Validate that exactly one handler is set, and that it is valid."""
     found = [name for name in allowed if handler.get(name) is not None]
     if not found:
         return [field.required(path, "must specify a handler type")]
@@ -44,7 +44,7 @@ def _probe_errors(probe: Object, path: str) -> list[FieldError]:
 
 
 def probes_errors(container: Object, path: str, grace: int | None) -> list[FieldError]:
-    """Errors of the lifecycle and of the three probes of a container, in a Pod with ``grace`` seconds to end."""
+    """Validate a container's lifecycle hooks and probes. ``grace`` is the Pod's termination grace period in seconds."""
     wrong: list[FieldError] = []
     lifecycle = container.get("lifecycle") or {}
     for hook in ("postStart", "preStop"):

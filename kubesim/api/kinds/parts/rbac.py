@@ -52,7 +52,7 @@ def _rule_errors(rule: Object, path: str, namespaced: bool) -> list[FieldError]:
 
 
 def default_binding(binding: Object) -> Object:
-    """The API group of the role and of users and groups is this one."""
+    """Default the API group of ``roleRef`` and of User and Group subjects to rbac.authorization.k8s.io."""
     filled = change(binding, "roleRef", lambda reference: reference if reference.get("apiGroup") else {**reference, "apiGroup": GROUP})
     return change_each(filled, "subjects", _default_subject)
 
@@ -100,7 +100,7 @@ def _subject_errors(subject: Object, path: str, namespaced: bool) -> list[FieldE
 
 
 def binding_update_errors(new: Object, old: Object) -> Sequence[FieldError]:
-    """A binding stays with its role."""
+    """``roleRef`` is immutable."""
     wrong = metadata_update_errors(new, old)
     if new.get("roleRef") != old.get("roleRef"):
         shown = go_text(new.get("roleRef") or {}, _REFERENCE)

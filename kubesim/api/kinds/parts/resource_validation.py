@@ -34,7 +34,7 @@ NOT_INTEGER = "must be an integer"
 
 
 def is_standard(name: str) -> bool:
-    """A resource that upstream knows by its bare name."""
+    """Whether this is a standard resource name, which needs no domain."""
     return name in _STANDARD or name.startswith(("hugepages-", "requests.hugepages-"))
 
 
@@ -52,7 +52,7 @@ def resource_name_errors(name: str, path: str) -> list[FieldError]:
 
 
 def container_name_errors(name: str, path: str) -> list[FieldError]:
-    """A name that is no resource of a container."""
+    """Errors for a name that is not a valid container resource."""
     if name in _CONTAINER:
         return []
     wrong = resource_name_errors(name, path)
@@ -65,7 +65,7 @@ def container_name_errors(name: str, path: str) -> list[FieldError]:
 
 
 def amount_errors(name: str, amount: str, path: str) -> list[FieldError]:
-    """An amount below zero, or a part of something that cannot be divided."""
+    """Errors for a negative amount, or a fraction of an integer resource."""
     nanos = quantity.parse(amount).nanos
     wrong = [field.invalid(path, amount, names.NOT_NEGATIVE)] if nanos < 0 else []
     if nanos % quantity.NANO and (name in _COUNTED or is_extended(name)):
@@ -97,7 +97,7 @@ def requirements_errors(
 
 
 def _page_errors(name: str, amount: str, path: str) -> list[FieldError]:
-    """Huge pages come in whole pages."""
+    """A hugepages amount must be a multiple of the page size."""
     size = name.removeprefix("hugepages-")
     size_bytes = quantity.value(size) if quantity.is_quantity(size) else 0
     if size_bytes > 0 and quantity.value(amount) % size_bytes == 0:
@@ -116,7 +116,7 @@ def _request_errors(name: str, request: str, limits: Mapping[str, str], path: st
 
 
 def _claim_errors(claims: Sequence[Object], path: str, known: frozenset[str]) -> list[FieldError]:
-    """Each claim of the Pod, or each request in it, once."""
+    """Validate ``resources.claims``: each refers to a claim of the Pod, or a request in it, without duplicates."""
     wrong: list[FieldError] = []
     seen: set[tuple[str, str]] = set()
     for index, claim in enumerate(claims):
@@ -139,13 +139,13 @@ def _claim_errors(claims: Sequence[Object], path: str, known: frozenset[str]) ->
 
 
 def _pod_name_errors(name: str, path: str) -> list[FieldError]:
-    """A resource that a Pod may ask for as a whole."""
+    """Validate the name of a Pod-level resource."""
     wrong = resource_name_errors(name, path)
     return wrong if wrong or is_pod_level(name) else [field.not_supported(path, name, _POD_LEVEL)]
 
 
 def pod_resources_errors(spec: Object, path: str) -> list[FieldError]:
-    """Errors of what a Pod asks for as a whole: at least what its containers ask for, and no container may have more."""
+    """Validate Pod-level resources: requests must cover the containers' total, and no container limit may exceed the Pod's."""
     resources = spec["resources"]
     wrong = [field.forbidden(f"{path}.claims", "claims cannot be set for Resources at pod-level")] if resources.get("claims") else []
     wrong += requirements_errors(resources, path, check_name=_pod_name_errors)

@@ -24,7 +24,7 @@ ADDRESSES_MAX = 2
 
 
 def service_errors(service: Object) -> list[FieldError]:
-    """Errors of a Service, in upstream's order. Addresses are given out before all else is judged, so theirs come alone."""
+    """Validate a Service in upstream's order. Upstream allocates cluster IPs before validation, so their errors are reported alone."""
     spec = service.get("spec") or {}
     if wrong := cluster_address_errors(spec):
         return wrong
@@ -45,7 +45,7 @@ def service_errors(service: Object) -> list[FieldError]:
 
 
 def _is_headless(spec: Object) -> bool:
-    """Whether the one address is the word for none (IsServiceIPSet's opposite)."""
+    """Whether the primary cluster IP is "None"."""
     return spec.get("clusterIP") == "None" or (spec.get("clusterIPs") or [""])[0] == "None"
 
 
@@ -104,7 +104,7 @@ def _one_port_errors(port: Object, needs_name: bool, seen: set[str], path: str) 
 
 
 def _repeated_port_errors(spec: Object) -> list[FieldError]:
-    """Node ports where they may not be, and what two ports may not share."""
+    """Errors for node ports that the Service type does not allow, and for duplicate ports."""
     ports = spec.get("ports") or ()
     wrong: list[FieldError] = []
     if spec.get("type") == "ClusterIP":
@@ -164,7 +164,7 @@ def cluster_address_errors(spec: Object) -> list[FieldError]:
     wrong += broken
     if len(addresses) > ADDRESSES_MAX:
         wrong.append(field.invalid(at, addresses, f"may only hold up to {ADDRESSES_MAX} values"))
-    if broken:  # what follows would only confuse
+    if broken:  # further errors would be misleading
         return wrong
     if len(addresses) > 1 and len({":" in address for address in addresses}) < len(addresses):
         wrong.append(field.invalid(at, addresses, "may specify no more than one IP for each IP family"))
@@ -186,7 +186,7 @@ def _broken_address_errors(addresses: list[str], path: str) -> list[FieldError]:
 
 
 def _balancer_errors(spec: Object) -> list[FieldError]:
-    """What only a load balancer may have."""
+    """Validate the fields that only a LoadBalancer Service may set."""
     wrong: list[FieldError] = []
     is_balancer = spec.get("type") == "LoadBalancer"
     if ranges := spec.get("loadBalancerSourceRanges"):
@@ -225,7 +225,7 @@ def _policy_errors(spec: Object) -> list[FieldError]:
 
 
 def service_update_errors(new: Object, old: Object) -> Sequence[FieldError]:
-    """What stays as it was while the Service keeps needing it: addresses, families, the class of a load balancer, its port for health."""
+    """Cluster IPs, IP families, ``loadBalancerClass`` and ``healthCheckNodePort`` are immutable while the Service needs them."""
     wrong: list[FieldError] = []
     if "ExternalName" not in (new.get("type"), old.get("type")):
         had_none, has_none = _is_headless(old), _is_headless(new)
@@ -246,7 +246,7 @@ def _is_health_checked(spec: Object) -> bool:
 
 
 def _kept_errors(name: str, one: str, new: Object, old: Object) -> list[FieldError]:
-    """A second address (or family) may come and go, the first one may not change."""
+    """A secondary IP or family may be added or removed; the primary one is immutable."""
     after, before, at = new.get(name) or [], old.get(name) or [], f"spec.{name}"
     if len(after) == len(before):
         pairs = enumerate(zip(after, before))
@@ -263,7 +263,7 @@ def _kept_errors(name: str, one: str, new: Object, old: Object) -> list[FieldErr
 
 
 def service_status_errors(service: Object) -> list[FieldError]:
-    """Addresses of a load balancer: of a Service that has one, each an address or a name (ValidateLoadBalancerStatus)."""
+    """Validate the load balancer IPs and hostnames, which only a LoadBalancer Service may have (ValidateLoadBalancerStatus)."""
     ingress, at = get_in(service, "status", "loadBalancer", "ingress") or (), "status.loadBalancer.ingress"
     wrong: list[FieldError] = []
     if ingress and get_in(service, "spec", "type") != "LoadBalancer":

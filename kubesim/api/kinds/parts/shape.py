@@ -1,6 +1,6 @@
-"""Fill in and change nested dicts without writing into them; what does not change is shared, and an unchanged dict is itself.
+"""Copy-on-write helpers for nested dicts. Unchanged parts are shared, and an unchanged dict is returned as it is.
 
-That identity is what makes a default idempotent and free: ``fill(d, x) is d`` says that nothing was missing.
+Callers rely on that identity: ``fill(d, x) is d`` means that nothing was missing, so defaulting twice copies nothing.
 """
 
 from collections.abc import Callable, Mapping
@@ -113,7 +113,7 @@ def keeping_phase(phase: str) -> Callable[[Object, Object], Object]:
 
 
 def empty_status(obj: Object) -> Object:
-    """The object with ``status: {}``, as a workload is born."""
+    """The object with ``status: {}``, as for a newly created workload."""
     return obj if obj.get("status") == {} else {**obj, "status": {}}
 
 

@@ -1,4 +1,4 @@
-"""What a Pod may not say that runs on the other operating system. Upstream: validateOS, validateLinux and validateWindows."""
+"""Validation of the fields that a Pod's ``spec.os`` forbids."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -7,7 +7,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors
 from kubesim.types import Object
 
-_NOT_ON_WINDOWS = (  # of a Pod, in upstream's order; a name with a dot is of its security context
+_NOT_ON_WINDOWS = (  # Pod fields in upstream's order; dotted names are in the security context
     "securityContext.appArmorProfile", "securityContext.seLinuxOptions", "hostUsers", "hostPID", "hostIPC",
     "securityContext.seccompProfile", "securityContext.fsGroup", "securityContext.fsGroupChangePolicy", "securityContext.sysctls",
     "shareProcessNamespace", "securityContext.runAsUser", "securityContext.runAsGroup", "securityContext.supplementalGroups",
@@ -17,11 +17,11 @@ _CONTAINERS_NOT_ON_WINDOWS = (
     "appArmorProfile", "seLinuxOptions", "seccompProfile", "capabilities", "readOnlyRootFilesystem", "privileged",
     "allowPrivilegeEscalation", "procMount", "runAsUser", "runAsGroup",
 )  # fmt: skip
-_FORBIDDEN: Mapping[str, tuple[Sequence[str], Sequence[str], str]] = {  # of the Pod, of its containers' security contexts, and why
+_FORBIDDEN: Mapping[str, tuple[Sequence[str], Sequence[str], str]] = {  # Pod fields, container security context fields, and the message
     "linux": (("securityContext.windowsOptions",), ("windowsOptions",), "windows options cannot be set for a linux pod"),
     "windows": (_NOT_ON_WINDOWS, _CONTAINERS_NOT_ON_WINDOWS, "cannot be set for a windows pod"),
 }
-_MAY_BE_EMPTY = ("hostPID", "hostIPC", "securityContext.sysctls")  # no pointers in Go: false and an empty list say nothing
+_MAY_BE_EMPTY = ("hostPID", "hostIPC", "securityContext.sysctls")  # not pointers in Go, so false or an empty list means unset
 
 
 def each_container(spec: Object, path: str) -> Iterator[tuple[Object, str]]:

@@ -1,4 +1,4 @@
-"""What each source of a volume is held to, in Pods and in PersistentVolumes.
+"""Validation of each volume source, in Pods and PersistentVolumes.
 
 Upstream: the functions validate...VolumeSource in pkg/apis/core/validation/validation.go. Most sources only have fields that must be set
 (``_REQUIRED``); ``_CHECKS`` says more about some, ``_PERSISTENT`` about sources that a PersistentVolume has in another form.
@@ -50,7 +50,7 @@ _REQUIRED: dict[str, tuple[str, ...]] = {
     "local": ("path",),
     "ephemeral": ("volumeClaimTemplate",),
 }
-_PATHS = {"gcePersistentDisk": "persistentDisk"}  # where upstream calls the place of an error otherwise
+_PATHS = {"gcePersistentDisk": "persistentDisk"}  # sources that upstream's error paths name differently
 _FORBIDDEN_PATHS = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
 _ISCSI_NAMES = {
     "iqn": re.compile(r"iqn\.\d{4}-\d{2}\.([A-Za-z0-9.-]+)(:[^,;*&$|\s]+)\Z"),
@@ -84,7 +84,7 @@ def _mode_errors(source: Object, path: str, name: str = "defaultMode") -> list[F
 
 
 def _range_errors(source: Object, path: str, name: str, first: int = 0) -> list[FieldError]:
-    """A number of a device: 0 to 255, whatever the message says."""
+    """A LUN or partition number must be 0 to 255, even where upstream's message states another range."""
     number = source.get(name) or 0
     return [] if 0 <= number <= 255 else [field.invalid(f"{path}.{name}", number, f"must be between {first} and 255, inclusive")]
 
@@ -194,7 +194,7 @@ def _quobyte_errors(source: Object, path: str) -> list[FieldError]:
 
 
 def _flex_errors(source: Object, path: str) -> list[FieldError]:
-    """Options of Kubernetes' own are set by Kubernetes."""
+    """Validate a FlexVolume. Options in the Kubernetes namespaces are reserved."""
     detail = "kubernetes.io and k8s.io namespaces are reserved"
     return [
         field.invalid(f"{path}.options[{key}]", key, detail)
@@ -225,7 +225,7 @@ def _storageos_errors(source: Object, path: str) -> list[FieldError]:
 
 
 def _secret_errors(name: str, *needed: str) -> Check:
-    """A check of a reference to a Secret that may be there: what it must say."""
+    """Build a validator for the required fields of an optional Secret reference."""
     return lambda source, path: [
         field.required(f"{path}.{name}.{each}") for each in needed if source.get(name) is not None and not source[name].get(each)
     ]
@@ -260,7 +260,7 @@ _PROJECTIONS = ("secret", "configMap", "downwardAPI", "serviceAccountToken", "cl
 
 
 def _projected_errors(source: Object, path: str) -> list[FieldError]:
-    """Everything lands in one folder, so no path may come twice."""
+    """Validate a projected volume. All sources share one directory, so paths must be unique."""
     wrong = _mode_errors(source, path)
     taken: set[str] = set()
     for index, part in enumerate(source.get("sources") or ()):
@@ -299,7 +299,7 @@ def _taken_errors(item: Object, owner: str | None, volume: str, taken: set[str])
 
 
 def _token_errors(token: Object, path: str, volume: str) -> list[FieldError]:
-    """Upstream puts what is wrong with the file's path at the volume."""
+    """Validate a token projection. Upstream reports path errors at the volume's field path."""
     seconds = token.get("expirationSeconds", 3600)
     wrong = []
     if seconds < 600:
@@ -310,7 +310,7 @@ def _token_errors(token: Object, path: str, volume: str) -> list[FieldError]:
 
 
 def _trust_errors(bundle: Object, path: str) -> list[FieldError]:
-    """The trust anchors of one bundle by its name, or of a signer's bundles by their labels."""
+    """Validate a ClusterTrustBundle projection, which selects by name or by signer and labels."""
     name, signer = bundle.get("name"), bundle.get("signerName")
     wrong: list[FieldError] = []
     if name is not None and signer is not None:

@@ -8,7 +8,7 @@ from kubesim.api.kinds.parts.checks import required_text_errors
 from kubesim.api.kinds.parts.volume_sources import sources_errors
 from kubesim.types import Object
 
-SOURCES = (  # in upstream's order: the first that is set is the volume's, every further one is forbidden
+SOURCES = (  # in upstream's order: the first one set counts, and any other is forbidden
     "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
     "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",
     "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO", "csi", "ephemeral",

@@ -1,4 +1,4 @@
-"""How a webhook is reached: by URL or by Service. Upstream: apiserver/pkg/util/webhook/validation.go."""
+"""Validation of a webhook's ``clientConfig``: a URL or a Service."""
 
 from urllib.parse import urlsplit
 
@@ -35,7 +35,7 @@ def _url_errors(url: str, path: str) -> list[FieldError]:
 
 def _service_errors(service: Object, path: str) -> list[FieldError]:
     wrong: list[FieldError] = []
-    for name, given in (("name", "namespace"), ("namespace", "name")):  # upstream hands over one for the other
+    for name, given in (("name", "namespace"), ("namespace", "name")):  # upstream swaps these two arguments
         if not service.get(given):
             wrong.append(field.required(f"{path}.{name}", f"service {name} is required"))
     port = service.get("port", 443)

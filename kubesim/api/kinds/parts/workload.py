@@ -38,9 +38,9 @@ def _is_malformed(selector: Object | None) -> bool:
 
 
 def template_errors(spec: Object, path: str, *, with_spec: bool = True) -> list[FieldError]:
-    """Errors of a workload's Pod template that must match its selector and keep its Pods running.
+    """Validate a workload's Pod template: it must match the selector and have ``restartPolicy: Always``.
 
-    ``with_spec=False`` leaves the Pod spec to the creation of Pods, as upstream does for a StatefulSet: its volumes are not all there yet.
+    ``with_spec=False`` skips the Pod spec, as upstream does for a StatefulSet, whose claim volumes are added only at Pod creation.
     """
     template, selector = spec.get("template") or {}, spec.get("selector")
     if _is_malformed(selector):
@@ -58,7 +58,7 @@ def _without_empty(selector: Any) -> Any:
     return {**selector, "matchExpressions": expressions} if expressions else selector
 
 
-# The owners of one another's templates (a CronJob's Jobs, a Deployment's ReplicaSets) share their specs.
+# Cached by identity: a CronJob and its Jobs, or a Deployment and its ReplicaSets, share one Pod spec.
 _is_wrong: IdentityMemo[bool] = IdentityMemo(lambda spec: bool(pod_spec_errors(spec, "")))
 
 
@@ -92,7 +92,7 @@ def selector_matches_template_errors(selector: Object | None, template: Object, 
 
 
 def restart_policy_errors(template: Object, path: str) -> list[FieldError]:
-    """A template of a controller that keeps Pods running must restart always, without a deadline."""
+    """A long-running workload's template needs ``restartPolicy: Always`` and no ``activeDeadlineSeconds``."""
     spec = template.get("spec") or {}
     wrong: list[FieldError] = []
     if spec.get("restartPolicy", "Always") != "Always":
@@ -122,7 +122,7 @@ def status_count_errors(status: Object, counts: Sequence[str], bounded: Sequence
 
 
 def available_errors(status: Object, ready: str) -> list[FieldError]:
-    """More available Pods than ready ones, whose count is called ``ready``."""
+    """``availableReplicas`` may not exceed ``readyReplicas``, which the message calls ``ready``."""
     available = status.get("availableReplicas") or 0
     if available <= (status.get("readyReplicas") or 0):
         return []
@@ -130,6 +130,6 @@ def available_errors(status: Object, ready: str) -> list[FieldError]:
 
 
 def collision_errors(new: Object, old: Object) -> list[FieldError]:
-    """A count of collisions that goes down: names of revisions are made with it."""
+    """``collisionCount`` may not decrease, because revision names depend on it."""
     after, before = (new.get("status") or {}).get("collisionCount"), (old.get("status") or {}).get("collisionCount")
     return [] if before is None or (after or 0) >= before else [field.invalid("status.collisionCount", after or 0, "cannot be decremented")]
