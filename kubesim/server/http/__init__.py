@@ -1,1 +1,1 @@
-"""HTTP as bytes in and bytes out: no sockets here. ``hpack`` ``http2`` ``spdy``."""
+"""Sans-I/O implementations of HTTP/2, HPACK, SPDY and gRPC message framing."""

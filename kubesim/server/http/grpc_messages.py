@@ -1,4 +1,4 @@
-"""Messages as gRPC has them in a stream: a byte that says whether it is compressed, the length (u32) and the message itself."""
+"""gRPC message framing: a compression flag (1 byte), the length (u32) and the message."""
 
 from collections.abc import Iterator
 from struct import Struct
@@ -8,7 +8,7 @@ _PREFIX = Struct(">BI")
 
 
 class TooLarge(Exception):
-    """A message is announced that is larger than allowed."""
+    """A length prefix exceeds the message size limit."""
 
     def __init__(self, size: int) -> None:
         super().__init__(f"a message of {size} bytes")
@@ -29,10 +29,10 @@ class Messages:
         self.bytes_max = bytes_max
         self._parts: list[bytes] = []  # of a message that is not complete
         self._size = 0  # of the parts
-        self._wanted = 0  # how many bytes there must be before it is worth looking
+        self._wanted = 0  # bytes needed before parsing can continue
 
     def take(self, data: bytes) -> Iterator[tuple[int, bytes]]:
-        """Yield what is complete now: (is_compressed, message). Raises TooLarge. To be iterated to its end."""
+        """Yield each complete message as (is_compressed, message). The caller must exhaust the iterator. Raises TooLarge."""
         if self._parts:
             self._parts.append(data)
             self._size += len(data)

@@ -1,11 +1,11 @@
-"""HPACK: header compression of HTTP/2 (RFC 7541). Decodes everything; encodes without a dynamic table, so every block stands alone.
+"""HPACK header compression (RFC 7541). The encoder uses no dynamic table, so its blocks are valid on any connection.
 
-The Huffman code is canonical, so its lengths say all: they stand below, the codes are made from them.
+The Huffman code is canonical, so the codes are derived from the table of code lengths below.
 """
 
 HEADER_BYTES_MAX = 64 << 10
 TABLE_BYTES_MAX = 4096
-ENTRY_BYTES = 32  # what an entry counts beside its name and value
+ENTRY_BYTES = 32  # overhead per table entry
 
 STATIC = """
 :authority|:method GET|:method POST|:path /|:path /index.html|:scheme http|:scheme https|:status 200|:status 204|:status 206|:status 304
@@ -21,7 +21,7 @@ for _text in STATIC.strip().replace("\n", "|").split("|"):
     STATIC_TABLE.append((_name, _value))
 STATIC_INDEX = {name: i + 1 for i, (name, _) in reversed(list(enumerate(STATIC_TABLE)))}
 
-# The length in bits of the code of each byte, and of the end of the string, as runs: length, "x", how many in a row.
+# Code lengths in bits for each byte and for EOS, run-length encoded as LENGTHxCOUNT.
 _LENGTHS = """
 13 23 28x7 24 30 28x2 30 28x8 30 28x9 6 10x2 12 13 6 8 11 10x2 8 11 8 6x3 5x3 6x7 7 8 15 6 12 10 13 6 7x22 8 7 8 13 19 13 14 6 15 5 6 5 6
 5 6x3 5 7x2 6x3 5 6 7 6 5x2 6 7x5 15 11 14 13 28 20 22 20x2 22x3 23 22 23x5 24 23 24x2 22 23 24 23x4 21 22 23 22 23x2 24 22 21 20 22x2
@@ -32,7 +32,7 @@ END = 256
 
 
 class HpackError(ValueError):
-    """A header block that is none."""
+    """A malformed header block."""
 
 
 def _code_lengths() -> list[int]:
@@ -80,7 +80,7 @@ def huffman_decode(data: bytes) -> bytes:
 
 
 class Decoder:
-    """One direction of a connection: a dynamic table, and the blocks that were decoded since it last changed."""
+    """The decoder for one direction of a connection. Decoded blocks are cached until the dynamic table changes."""
 
     __slots__ = ("_blocks", "_size_bytes", "_table", "_table_bytes_max")
 
@@ -91,7 +91,7 @@ class Decoder:
         self._blocks: dict[bytes, dict[str, str]] = {}
 
     def decode(self, block: bytes) -> dict[str, str]:
-        """Return the headers of a block; of a repeated one the first, pseudo-headers with their colon. Raises HpackError."""
+        """Decode a block. The first of repeated headers wins, and pseudo-headers keep their colon. Raises HpackError."""
         known = self._blocks.get(block)
         if known is not None:
             return known
@@ -199,7 +199,7 @@ def _encode_integer(number: int, bits: int, first: int) -> bytes:
 
 
 def encode(headers: list[tuple[str, str]]) -> bytes:
-    """Return a header block that stands alone.
+    """Encode a header block without using the dynamic table.
 
     >>> encode([(":status", "200")]).hex()
     '88'

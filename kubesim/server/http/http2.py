@@ -1,7 +1,7 @@
-"""The server's side of an HTTP/2 connection (RFC 9113): bytes in, calls of stream handlers out; what is to be sent goes to ``write``.
+"""A sans-I/O HTTP/2 server connection (RFC 9113): parses input, calls stream handlers, and passes output to ``write``.
 
-Both windows of flow control are kept: what a client sends is given back as it is taken, what it does not read waits in the stream. No
-priorities, no server push. A connection that breaks the protocol is ended with GOAWAY, a stream with RST_STREAM.
+Flow control works in both directions: receive windows are replenished as data is consumed, and output beyond the client's window is queued
+per stream. There are no priorities and no server push. Connection errors send GOAWAY, stream errors RST_STREAM.
 """
 
 from collections import deque
@@ -26,11 +26,11 @@ COMPRESSION_ERROR, ENHANCE_YOUR_CALM = 9, 11
 INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = 4, 3, 5, 6
 WINDOW_DEFAULT = 65535
 WINDOW_MAX = (1 << 31) - 1
-STREAM_WINDOW = 4 << 20  # what a client may send on a stream ahead of us
+STREAM_WINDOW = 4 << 20  # receive window per stream
 CONNECTION_WINDOW = 64 << 20
 FRAME_BYTES_MAX = 16384
 STREAMS_MAX = 100_000
-QUEUE_BYTES_MAX = 1 << 20  # what a stream keeps for a client that does not read, before it says that it is full
+QUEUE_BYTES_MAX = 1 << 20  # queued bytes at which a stream reports ``is_full``
 
 _HEAD = Struct(">HBBBI")  # length in two parts, type, flags, stream
 _U32 = Struct(">I")
@@ -46,19 +46,19 @@ class ConnectionError_(Exception):
 
 
 class StreamHandler(Protocol):
-    """Who serves one stream."""
+    """The callbacks that serve one stream."""
 
     def data(self, data: bytes) -> None:
-        """Take a part of the request's body."""
+        """Called with each chunk of the request body."""
 
     def end_of_request(self) -> None:
-        """Take note that the request's body has ended."""
+        """Called when the request body is complete."""
 
     def reset(self) -> None:
-        """Take note that the client has gone, or no longer wants an answer."""
+        """Called when the client disconnects or resets the stream."""
 
     def writable(self) -> None:
-        """Go on: ``is_full`` was true and is no longer."""
+        """Called when ``is_full`` becomes false, so that sending can resume."""
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes | memoryview = b"") -> bytes:
@@ -108,20 +108,20 @@ class Stream:
         self.handler: StreamHandler
         self.window = window
         self.queued_bytes = 0
-        self.taken_bytes = 0  # received and not given back
+        self.taken_bytes = 0  # received bytes not yet acknowledged with WINDOW_UPDATE
         self.is_closed = False
         self.is_remote_closed = False
 
     @property
     def is_full(self) -> bool:
-        """Whether the client has not read what was sent; ``handler.writable()`` is called when it has."""
+        """Whether the handler should pause sending until ``handler.writable()`` is called."""
         if self.queued_bytes > QUEUE_BYTES_MAX or self._connection.is_full():
             self._was_full = True
             return True
         return False
 
     def send(self, data: bytes) -> None:
-        """Send a part of the answer's body."""
+        """Send a chunk of the response body."""
         if self.is_closed:
             return
         size = len(data)
@@ -131,12 +131,12 @@ class Stream:
             connection.window -= size
             connection.write(frame(DATA, 0, self.number, data))
             return
-        self._queue.append((memoryview(data), False))  # it is sent in frames: the rest is not copied for each of them
+        self._queue.append((memoryview(data), False))  # a view avoids copying the remainder for each frame
         self.queued_bytes += size
         self.flush()
 
     def send_headers(self, block: bytes) -> None:
-        """Send the headers of the answer, as a block of ``hpack.encode``."""
+        """Send the response headers, encoded by ``hpack.encode``."""
         if not self.is_closed:
             self._connection.write(frame(HEADERS, END_HEADERS, self.number, block))
 
@@ -157,7 +157,7 @@ class Stream:
         self.close()
 
     def answer(self, headers: bytes, data: bytes, trailers: bytes) -> None:
-        """Send a whole answer. One write where the windows allow it."""
+        """Send a complete response, in one write if the flow control windows allow it."""
         connection, number, size = self._connection, self.number, len(data)
         if self.is_closed:
             return
@@ -181,13 +181,13 @@ class Stream:
         self.close()
 
     def reset(self, code: int) -> None:
-        """Break the stream off."""
+        """Abort the stream with RST_STREAM."""
         if not self.is_closed:
             self._connection.write(frame(RST_STREAM, 0, self.number, _U32.pack(code)))
             self.close()
 
     def close(self) -> None:
-        """Forget the stream and its handler: nothing is sent on it any more, and no cycle is left for the collector."""
+        """Remove the stream and drop its handler, which breaks the reference cycle. Nothing more is sent."""
         self.is_closed = True
         self.handler = GONE
         self._queue.clear()
@@ -201,7 +201,7 @@ class Stream:
         handler.reset()
 
     def flush(self) -> None:
-        """Send what the windows allow of what waits."""
+        """Send as much queued data as the flow control windows allow."""
         connection, queue = self._connection, self._queue
         while queue:
             data, is_block = queue[0]
@@ -225,7 +225,7 @@ class Stream:
         self.tell_writable()
 
     def tell_writable(self) -> None:
-        """Tell the handler that it may go on, if it was told to wait."""
+        """Notify a paused handler that it can resume."""
         if self._was_full and not self.is_closed and not self.is_full:
             self._was_full = False
             self.handler.writable()
@@ -245,18 +245,18 @@ class Connection:
         self.is_full = is_full
         self.streams: dict[int, Stream] = {}
         self.waiting: dict[Stream, None] = {}  # streams that wait for a window
-        self.window = WINDOW_DEFAULT  # what may be sent on the connection
+        self.window = WINDOW_DEFAULT  # the connection's send window
         self.is_over = False
         self.peer_streams_max: int | None = None  # None until the peer's settings have come
         self._buffer = b""
         self._decoder = Decoder()
-        self._stream_window = WINDOW_DEFAULT  # what may be sent on a new stream
+        self._stream_window = WINDOW_DEFAULT  # initial send window of a stream
         self._taken_bytes = 0
         self._last_number = 0
-        self._block: tuple[int, int, bytes] | None = None  # stream, flags and beginning of headers that go on
+        self._block: tuple[int, int, bytes] | None = None  # stream, flags and fragment of a header block awaiting CONTINUATION
 
     def begin(self) -> None:
-        """Send our settings. To be called once, when the preface has come."""
+        """Send the server's SETTINGS. Call once, after receiving the client preface."""
         settings = ((INITIAL_WINDOW_SIZE, STREAM_WINDOW), (MAX_CONCURRENT_STREAMS, STREAMS_MAX), (MAX_HEADER_LIST_SIZE, HEADER_BYTES_MAX))
         payload = b"".join(_SETTING.pack(*setting) for setting in settings)
         self.write(frame(SETTINGS, 0, 0, payload) + frame(WINDOW_UPDATE, 0, 0, _U32.pack(CONNECTION_WINDOW - WINDOW_DEFAULT)))
@@ -290,13 +290,13 @@ class Connection:
             self.lost()
 
     def lost(self) -> None:
-        """Take note that the connection has gone."""
+        """Handle the loss of the connection."""
         self.is_over = True
         for stream in list(self.streams.values()):
             stream.break_off()
 
     def writable(self) -> None:
-        """Go on after ``is_full`` was true."""
+        """Resume sending once ``is_full`` is false again."""
         for stream in list(self.streams.values()):
             stream.tell_writable()
 
@@ -398,7 +398,7 @@ class Connection:
             stream.reset(REFUSED_STREAM)
             return
         if stream.is_closed:
-            return  # answered already
+            return  # the response is already complete
         stream.handler = handler
         self.streams[number] = stream
         if has_ended:

@@ -20,11 +20,11 @@ from kubesim.server.http.http2 import (
     frame,
 )
 
-NUMBER_MAX = (1 << 31) - 3  # a connection has no more streams after it
+NUMBER_MAX = (1 << 31) - 3  # the last stream ID that a connection uses
 
 
 class ClientStream(Stream):
-    """A stream that we have opened: ``headers`` are the answer's, with its trailers once these have come."""
+    """A client stream. ``headers`` holds the response headers, and the trailers once they arrive."""
 
     __slots__ = ("unsent_headers", "was_refused")
     _connection: "ClientConnection"
@@ -63,7 +63,7 @@ class ClientStream(Stream):
         self.break_off()
 
     def finish(self) -> None:
-        """Say that the request's body is whole."""
+        """End the request body."""
         if not self.is_closed:
             self._queue.append((b"", True))
             self.flush()
@@ -100,7 +100,7 @@ class ClientConnection(Connection):
         return stream
 
     def start_streams(self) -> None:
-        """Start the waiting streams that the server allows: one, until its settings have come."""
+        """Start waiting streams up to the server's concurrency limit, which is taken as 1 until its SETTINGS arrive."""
         limit = 1 if self.peer_streams_max is None else self.peer_streams_max
         while self.unstarted and len(self.streams) < limit and not (self.is_over or self._is_draining):
             number = self._last_number = next(iter(self.unstarted))
@@ -120,7 +120,7 @@ class ClientConnection(Connection):
                 stream.refuse()
 
     def ping(self) -> None:
-        """Ask whether the server lives; it answers with bytes of any kind."""
+        """Send a PING. Any bytes received afterwards show that the server is alive."""
         self.write(frame(PING, 0, 0, bytes(8)))
 
     def _take(self, kind: int, flags: int, number: int, payload: bytes) -> None:

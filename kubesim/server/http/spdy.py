@@ -1,4 +1,4 @@
-"""SPDY/3.1 as far as ``kubectl exec`` speaks it: streams that a client opens on one connection, seen from the server.
+"""The server side of the SPDY/3.1 subset that ``kubectl exec`` uses.
 
 Bytes in, events out; no I/O. There is no flow control, since client-go's implementation has none either. Standard:
 draft-mbelshe-httpbis-spdy-00 (frames in 2.2 and 2.6, the dictionary of header blocks in 2.6.10.1).
@@ -47,7 +47,7 @@ class Opened(NamedTuple):
 
 
 class Received(NamedTuple):
-    """Data of a stream; nothing comes after the last."""
+    """A DATA frame, possibly the last of its stream."""
 
     stream: int
     data: bytes
@@ -55,7 +55,7 @@ class Received(NamedTuple):
 
 
 class Pinged(NamedTuple):
-    """The client wants these bytes back."""
+    """A PING, whose bytes must be sent back."""
 
     answer: bytes
 
@@ -65,7 +65,7 @@ class BadFrame(ValueError):
 
 
 class Frames:
-    """What goes over one connection."""
+    """The frame codec of one connection."""
 
     def __init__(self) -> None:
         self._buffer = b""
@@ -73,7 +73,7 @@ class Frames:
         self._deflate = zlib.compressobj(zdict=DICTIONARY)
 
     def receive(self, data: bytes) -> Iterator[Opened | Received | Pinged]:
-        """Take bytes as they come; tells what the frames say that are complete. Raises BadFrame."""
+        """Consume input and produce an event for each complete frame. Raises BadFrame."""
         self._buffer += data
         while len(self._buffer) >= HEAD_BYTES:
             head, size = self._buffer[:4], int.from_bytes(self._buffer[5:HEAD_BYTES])
@@ -95,7 +95,7 @@ class Frames:
             if flags & FIN:
                 yield Received(stream, b"", True)
         elif kind == HEADERS:
-            self._headers(body[4:])  # all blocks are one compressed text
+            self._headers(body[4:])  # all header blocks share one zlib stream
         elif kind == RST_STREAM:
             yield Received(int.from_bytes(body[:4]), b"", True)
         elif kind == PING:
