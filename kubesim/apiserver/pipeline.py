@@ -73,7 +73,7 @@ class Pipeline:
     def write(
         self, resource: Resource, request: Request, strategy: Strategy, obj: Object, found: Any = None
     ) -> Generator[Any, Any, Object | None]:
-        """Create ``obj``, or put it in place of the etcd record ``found``. Return it as stored, or None if ``found`` is stale."""
+        """Create ``obj``, or replace the etcd record ``found`` with it. Return the stored object, or None if ``found`` is stale."""
         old = None if found is None else found.value
         if old is not None and resource.kind.defaults_on_read:
             old = resource.kind.default(old)
@@ -186,7 +186,10 @@ class Pipeline:
             self.admission.policy_revision = max(self.admission.policy_revision, revision)
 
     def admit_events_like(self, event: Object) -> Mapping[str, int] | None:
-        """For the Event sink: the size limits within which ``write`` stores Events of this template unchanged, or None if it may not."""
+        """Check whether the Event sink may bypass ``write`` for Events like this one.
+
+        Return the size limits within which ``write`` would store them unchanged, or None if they must go through ``write``.
+        """
         if self.fields.is_on or self.dynamic.is_on or self.storage.debug:
             return None
         is_admitted = self.admission.known(EVENTS, event["metadata"]["namespace"], event) is event
@@ -194,12 +197,15 @@ class Pipeline:
 
 
 def is_from_client(request: Request, new: Object, old: Object) -> bool:
-    """Whether a status write may be incomplete. A simulated component sends the stored object, sharing its spec, with a valid status."""
+    """Whether a status write comes from an external client, and so may be incomplete.
+
+    Simulated components are recognized by sending the stored spec object itself. Their status is always valid.
+    """
     return request.verb == "patch" or new.get("spec") is not old.get("spec") or "userInfo" in request.options
 
 
 def with_version_of(obj: Object, old: Object) -> Object:
-    """The response for a state that was not stored."""
+    """Return ``obj`` with the resourceVersion of ``old``, as the response to a write that was not stored."""
     return {**obj, "metadata": {**obj["metadata"], "resourceVersion": old["metadata"]["resourceVersion"]}}
 
 

@@ -17,7 +17,7 @@ WARNING = (
 
 
 class SimulatedWebhooks:
-    """Decides which webhooks to skip. None is until a listener is added, which a cluster does if its Pods are simulated."""
+    """Decides which webhooks to skip. Nothing is skipped until a listener is added, which a cluster with simulated Pods does."""
 
     def __init__(self) -> None:
         self.listeners: list[Callable[[Problem], object]] = []
@@ -29,7 +29,7 @@ class SimulatedWebhooks:
         return any(serves(question) for serves in self.programs)
 
     def skips(self, cluster: Policy, namespace: str, name: str) -> bool:
-        """Whether only simulated Pods stand, or are about to stand, behind a Service."""
+        """Whether a Service is backed, or will be backed, only by simulated Pods."""
         if not self.listeners:
             return False
         found = cluster.peek("services", namespace, name)
