@@ -1,4 +1,4 @@
-"""The HTTP API of a cluster for one operator, served from inside the cluster's own events."""
+"""Serve a cluster's HTTP API to one operator. Requests are handled within simulation events."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -30,7 +30,7 @@ KEEP_ALIVE_SECONDS = 10**8
 
 
 def application(supervisor: Supervisor) -> App:
-    """The HTTP API of a cluster that is not served yet, without RBAC. Raises ValueError for a control plane on several hosts."""
+    """Build the HTTP API, without RBAC, of a cluster that is not served yet. Raises ValueError for a multi-host control plane."""
     server = supervisor.plane.apiserver
     if not isinstance(server, ApiServer):
         raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
@@ -127,7 +127,7 @@ class Gateway:
 
 
 async def _read_ahead(receive: Receive) -> tuple[bytes, Receive]:
-    """The body of a request, and a function that receives it once more."""
+    """Read a request's body. Return it with an ASGI ``receive`` function that replays it."""
     messages = [await receive()]
     while messages[-1].get("more_body") and sum(len(each["body"]) for each in messages) <= BODY_BYTES_MAX:
         messages.append(await receive())

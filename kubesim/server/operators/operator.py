@@ -1,4 +1,4 @@
-"""What kopf operators and operator processes share: they take turns with the cluster, and restart if a fault makes them exit."""
+"""The base class of kopf operators and operator processes. They alternate with the simulation, and restart after a fault."""
 
 from collections.abc import Callable
 
@@ -9,11 +9,11 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.server.operators.gateway import Gateway
 
 OUTPUT_LINES_MAX = 30
-TURNS_MAX = 5_000  # in one instant
+TURNS_MAX = 5_000  # at one virtual time; more is a hot loop
 
 
 class Operator(Controller):
-    """A controller behind HTTP. The clock stands during its turn."""
+    """A controller that talks to the apiserver over HTTP. The cluster's clock is paused while it runs, which is called a turn."""
 
     gateway: Gateway
 
@@ -26,9 +26,9 @@ class Operator(Controller):
         self.timeout = timeout
         self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)
         self.start_count = 0
-        self.disruption_count = 0  # the faults that it has met, besides those at requests
+        self.disruption_count = 0  # faults injected into it, other than request faults
         self._timer: int | None = None
-        self._turns = (0, 0)  # an instant, and the turns in it
+        self._turns = (0, 0)  # a virtual time, and the number of turns at that time
         self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them
 
     def turn(self) -> None:
@@ -63,7 +63,7 @@ class Operator(Controller):
         self.supervisor.restart(self.name, RESTART_NS)
 
     def hang(self, how: str = "") -> OperatorError:
-        """The failure of an operator that has used up its timeout."""
+        """Kill an operator that has exceeded its timeout, and return the error to raise."""
         return self.failure(f"hangs: it has kept running for {self.timeout:g} s{how} (if it is only slow, raise timeout= or --timeout)")
 
     def failure(self, what: str) -> OperatorError:

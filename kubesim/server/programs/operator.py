@@ -1,4 +1,4 @@
-"""Any program as an operator. It gets a kubeconfig, and takes turns with the cluster."""
+"""Run any program as an operator. It gets a kubeconfig, and runs in alternation with the simulation."""
 
 import shlex
 import time
@@ -27,7 +27,7 @@ from kubesim.types import Object
 
 USER = "kubectl"
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
-SILENCE_SECONDS = 0.02  # without /proc, a program counts as idle after so long without a request
+SILENCE_SECONDS = 0.02  # without /proc, a program counts as idle after this long without a request
 REQUESTS_MAX = 100  # in one turn, for a program that never sleeps
 START_STEP_NS = 100 * MILLISECOND
 START_QUIET_SECONDS = 0.25  # without a new request, after which a program has started
@@ -58,7 +58,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self._child: Child | None = None
         self._link: ClockLink | None = None
         self._leases = HeldLeases(supervisor.plane)
-        self._has_begun = False  # it has asked for a resource
+        self._has_begun = False  # whether it has requested a resource
         self._progress_count = self._attempt_count = 0
         self._ports: frozenset[int] = frozenset()
         supervisor.faults.observers.append(self._on_attempt)
@@ -98,7 +98,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self.gateway.is_open, self._has_begun = True, False
 
     def _choose_clock(self, start_seconds: float | None = None) -> None:
-        """Serve until the program connects to the virtual clock, or asks for a resource without having done so."""
+        """Serve until the program connects to the virtual clock, or requests a resource first."""
         assert self._link is not None
         deadline, count = time.monotonic() + self.timeout, self._attempt_count
         while not self._link.accept(self.kernel.now_ns):
@@ -219,13 +219,13 @@ class ProcessOperator(Operator, ExternalProgram):
     # -- serving --
 
     def serve_for(self, seconds: float) -> None:
-        """Answer what arrives within so many real seconds, or until the cluster changes."""
+        """Serve requests for ``seconds`` of real time, or until the cluster changes."""
         end, count = time.monotonic() + seconds, self.supervisor.progress.count
         while self._serve() and count == self.supervisor.progress.count and (left := end - time.monotonic()) > 0:
             wait_for_traffic(self.gateway.loop, left)
 
     def serve_until_idle(self) -> bool:
-        """Answer requests until all threads of the program sleep. False if it goes on asking, or has ended."""
+        """Answer requests until all threads of the program sleep. False if it keeps sending requests, or has exited."""
         with self.requests.events_in_order():
             while self._serve_until_asleep():
                 if not self.requests.send_next_events():
@@ -254,7 +254,7 @@ class ProcessOperator(Operator, ExternalProgram):
         return False
 
     def _serve(self) -> bool:
-        """Answer what has arrived; return whether the program still runs."""
+        """Serve the pending requests; return whether the program still runs."""
         self.gateway.loop.run_until_idle()
         if self._child is not None and (status := self._child.exit_status()) is not None:
             self.on_exit(f"{'has exited' if self._has_begun else 'did not start: it exited'} with status {status}")
@@ -274,7 +274,7 @@ class ProcessOperator(Operator, ExternalProgram):
         return self._child.tree.socket_count() <= self.gateway.connection_count + len(self._ports or self.listening_ports())
 
     def listens_on(self, port: int) -> bool:
-        """Whether it listens on a port, or did before a crash. True where the system does not tell."""
+        """Whether it listens on a port, or did before a crash. True if the system cannot report that."""
         return port in self._ports or port in self.listening_ports() or not procfs.IS_AVAILABLE
 
     def listening_ports(self) -> frozenset[int]:
