@@ -29,7 +29,7 @@ class HealingMachine(RuleBasedStateMachine):
         raise NotImplementedError
 
     def check_invariants(self, *arguments: Any, **options: Any) -> None:
-        """Run the invariants; hypothesis calls this before the first step and after each. It also ends an example that has its length.
+        """Run the invariants; hypothesis calls this before the first step and after each. It also ends the example at its drawn length.
 
         hypothesis makes every example as long as it may, and tries each choice of a failing one before it drops steps, which takes
         minutes on a simulation. The length is the first choice here, so a failure is cut to its first steps in a few runs.
@@ -49,6 +49,6 @@ class HealingMachine(RuleBasedStateMachine):
         self.check_converged()
 
     def _finish_unless_ended(self) -> None:
-        """For ``teardown``, which is also called while the exception of a failed or ended example propagates."""
+        """Heal and check from ``teardown``, unless the example has already failed or ended with an exception."""
         if sys.exception() is self._outer_error:
             self._finish()

@@ -82,7 +82,7 @@ class ClusterMachine(HealingMachine):
 
     @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans(), faults=_FIRST_FAULTS)
     def choose_seed(self, seed: int, shuffle_ties: bool, faults: Sequence[RequestFault] = ()) -> None:
-        """Build the cluster with this seed, unless it is in use already, and let ``faults`` wait for the controllers' first requests."""
+        """Build the cluster with this seed, unless it exists already, and arm ``faults`` for the first requests."""
         self._drawn = {"seed": seed, "shuffle_ties": shuffle_ties}
         for fault in faults:
             self.fail_request(fault)
@@ -103,7 +103,7 @@ class ClusterMachine(HealingMachine):
     @precondition(lambda self: self._first_faults_max > 0 and bool(self.cluster.supervisor.controllers))
     @rule(fault=_REQUEST_FAULTS)
     def fail_request(self, fault: RequestFault) -> None:
-        """Let a fault wait for one of the next requests or watch events of the controllers."""
+        """Arm a fault for one of the controllers' next requests or watch events."""
         self._request_faults.arm(fault)
 
     @precondition(lambda self: self.cluster.config.is_spread and (self.fault_kinds is None or "lose-quorum" in self.fault_kinds))
@@ -122,7 +122,7 @@ class ClusterMachine(HealingMachine):
 
     @rule()
     def remove_node(self) -> None:
-        """End the faults, which may refer to it, and remove the oldest of the added nodes, if there is one."""
+        """Remove the oldest added node, if there is one. All faults are ended first, since they may refer to it."""
         if self._added:
             self.cluster.faults.end_all()
             self.cluster.run_for("15s").remove_node(self._added.pop(0))  # a registration still in flight would bring it back
@@ -132,7 +132,7 @@ class ClusterMachine(HealingMachine):
         cluster = self.cluster
         cluster.faults.end_all()
         if cluster.supervisor.controllers and self._request_faults.is_waiting:
-            cluster.run_for("10s")  # the work that the last rules gave meets them
+            cluster.run_for("10s")  # so that the work from the last rules still runs into the faults
         self._request_faults.disarm()
         for name in list(cluster.parts.kubelets.nodes):
             cluster.parts.kubelets.restore(name)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Make the markers known."""
+    """Register the markers."""
     config.addinivalue_line("markers", "kubesim(nodes, seed, time, **flags): configure the cluster of the `kubesim` fixture")
     config.addinivalue_line("markers", "kubesim_etcd(members, seed, time, **options): configure the quorum of the `kubesim_etcd` fixture")
 
@@ -82,7 +82,7 @@ def kubesim_etcd(request: pytest.FixtureRequest) -> Iterator["Quorum"]:
 
 
 def _renew_for_each_example(request: pytest.FixtureRequest, start: Callable[[], "Embedded"], patch: pytest.MonkeyPatch) -> None:
-    """Unless the test has chosen to share its fixtures, or another fixture has prepared the cluster."""
+    """Give each hypothesis example a new cluster, unless the test opts to share fixtures or another fixture uses it."""
     from hypothesis import HealthCheck, settings
 
     test = getattr(request.function, "__func__", request.function)

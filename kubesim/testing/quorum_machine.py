@@ -116,7 +116,7 @@ class QuorumMachine(HealingMachine):
             self._attempt(lambda: quorum.remove_member(members[index % len(members)]))
 
     def _attempt(self, call: Callable[[], object]) -> None:
-        """Under faults a request may fail. The exception of a spawned function comes out of the same call, and must not be lost."""
+        """Make a request, which may fail under faults. An exception from a spawned function still propagates."""
         try:
             call()
         except Error as error:
@@ -136,7 +136,7 @@ class QuorumMachine(HealingMachine):
 
         quorum.run_until(has_recovered, RECOVERY)
         for host in quorum._environment.client_hosts.values():
-            host.reopen_watches()  # noticing a silent one would take up to 30 s
+            host.reopen_watches()  # detecting a dead watch would take up to 30 s
         quorum.run_for(self.settle_time)
 
     def _finish(self) -> None:

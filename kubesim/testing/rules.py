@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 
 class Rule(NamedTuple):
-    """A rule's short code and its name. Calling it words a violation: ``E1: ReplicaSet web wants 3 Pods [replicas-converge]``."""
+    """A rule's code and name. Calling it formats a violation: ``E1: ReplicaSet web wants 3 Pods [replicas-converge]``."""
 
     code: str
     name: str

@@ -25,7 +25,7 @@ class Watchdog:
         self._born: set[str] = set()
         self._observed: dict[str, int] = {}
         self._pods: dict[str, Object] = {}  # namespace/name -> last state
-        self._on_node: dict[str, dict[str, Object]] = defaultdict(dict)  # node -> key -> Pod that takes room there
+        self._on_node: dict[str, dict[str, Object]] = defaultdict(dict)  # node -> key -> Pod that holds resources there
         self._addresses: dict[str, str] = {}  # IP -> key
         self._revision = 0
         self.write_count = 0
@@ -165,12 +165,12 @@ def is_owned(obj: Object, owner: Object) -> bool:
 
 
 def is_over(pod: Object) -> bool:
-    """Whether a Pod has ended and takes no more room."""
+    """Whether a Pod has finished and holds no more resources."""
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
 
 
 def requests(pod: Object) -> dict[str, int]:
-    """What a Pod asks of its node, in nanos: the sum of its containers, or its largest init container, plus its overhead."""
+    """Return a Pod's effective requests in nanos: the sum of its containers or its largest init container, plus overhead."""
     total: dict[str, int] = {}
     for container in pod["spec"]["containers"]:
         for name, amount in _asked(container).items():
@@ -178,7 +178,7 @@ def requests(pod: Object) -> dict[str, int]:
     side = dict.fromkeys(RESOURCES, 0)
     for container in pod["spec"].get("initContainers") or ():
         asked = _asked(container)
-        if container.get("restartPolicy") == "Always":  # a sidecar runs on beside what comes after it
+        if container.get("restartPolicy") == "Always":  # a sidecar keeps running alongside later containers
             for name, amount in asked.items():
                 side[name] = side.get(name, 0) + amount
                 total[name] = total.get(name, 0) + amount
@@ -196,7 +196,7 @@ def _asked(container: Object) -> dict[str, int]:
 
 
 def overcommitted(node: Object, pods: list[Object]) -> str:
-    """What of a node is given away more than once, in words; empty when nothing is."""
+    """Describe the resources of a node that its Pods overcommit; empty if there are none."""
     allocatable = (node.get("status") or {}).get("allocatable") or {}
     if "pods" in allocatable and len(pods) > int(allocatable["pods"]):
         return f"{len(pods)} Pods of at most {allocatable['pods']}"

@@ -1,4 +1,4 @@
-"""The faults that are worth trying, read off the trace of a run. Each is something that a real cluster can do."""
+"""Derive the faults to try from the trace of a run. Each of them can occur in a real cluster."""
 
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
@@ -17,7 +17,7 @@ LONG_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default gr
 
 
 def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan]:
-    """The plans for the part of a run after its last fault, those that are easiest to understand first."""
+    """Return the fault plans for the part of a run after its last fault, the simplest first."""
     writes = [point for point in trace.points if point.attempt.verb in api.WRITES]
     steps: dict[int, list[Write]] = {}
     for action in trace.actions:
@@ -60,7 +60,7 @@ def _at_event(point: Point) -> Iterator[Plan]:
 
 
 def _behind_own_write(trace: Trace, point: Point) -> Iterator[Plan]:
-    """A retry, and a restart, with a cache that does not show the write yet."""
+    """Yield plans in which the controller retries or restarts with a cache that does not show its own write yet."""
     user, resource = point.attempt.user, point.attempt.resource
     if trace.counts[user, "event", resource] > point.events:
         yield _at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_SECONDS)
@@ -69,9 +69,9 @@ def _behind_own_write(trace: Trace, point: Point) -> Iterator[Plan]:
 
 
 def _time_travel(trace: Trace, writes: list[Point], step: int, is_program: bool) -> Iterator[Plan]:
-    """After a step, a restart in each earlier state that made the controller write.
+    """Yield plans that restart the controller after a step on a stale apiserver, one for each earlier state in which it wrote.
 
-    It never goes back before a deletion that ran a finalizer: any controller would provision again for an object that is gone.
+    States before a finalized deletion are skipped: any controller would then provision again for the deleted object.
     """
     finalized = [
         deletion.revision
@@ -87,7 +87,7 @@ def _time_travel(trace: Trace, writes: list[Point], step: int, is_program: bool)
 
 
 def _across_steps(name: str, writes: list[Point], steps: dict[int, list[Write]]) -> Iterator[Plan]:
-    """A scenario that does not wait for the controller: two changes of an object coalesce, or a deletion meets unfinished work."""
+    """Yield plans in which the controller misses a step: two changes of an object coalesce, or a deletion interrupts its work."""
     for step, following in pairwise(steps):
         if {each.place for each in steps[step]} & {each.place for each in steps[following]}:
             yield (Injection("pause", name, after=step, through=following),)
@@ -97,7 +97,7 @@ def _across_steps(name: str, writes: list[Point], steps: dict[int, list[Write]])
 
 
 def _hidden_edits(trace: Trace, name: str, steps: dict[int, list[Write]]) -> Iterator[Plan]:
-    """A cache that still lacks the scenario's edit when the next step makes the controller write the same object."""
+    """Yield plans in which the cache still lacks the scenario's edit when the next step makes the controller write that object."""
     written = {(each.step, each.place) for each in trace.reactions if each.user == name}
     for step, actions in steps.items():
         edited = {each.resource for each in actions if each.verb != "create" and (step + 1, each.place) in written}
@@ -108,7 +108,7 @@ def _hidden_edits(trace: Trace, name: str, steps: dict[int, list[Write]]) -> Ite
 
 
 def _hidden_creates(trace: Trace, name: str, steps: dict[int, list[Write]]) -> Iterator[Plan]:
-    """A cache that still lacks the controller's own create when the scenario next deletes something."""
+    """Yield plans in which the cache still lacks the controller's own create when the scenario next deletes something."""
     deletions = [step for step, actions in steps.items() if any(each.verb == "delete" for each in actions)]
     for birth in trace.reactions:
         through = next((step for step in deletions if step > birth.step), 0)

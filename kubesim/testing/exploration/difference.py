@@ -1,4 +1,4 @@
-"""How the objects of one name differ between two runs, and how that is shown."""
+"""Differences between the objects of two runs, and their formatting."""
 
 from itertools import takewhile
 from typing import NamedTuple
@@ -43,7 +43,7 @@ def _field_text(path: str, old: str, new: str) -> str:
 
 
 def common_start(one: str, two: str) -> str:
-    """The characters with which both strings begin."""
+    """Return the common prefix of two strings."""
     return "".join(pair[0] for pair in takewhile(lambda pair: pair[0] == pair[1], zip(one, two)))
 
 

@@ -43,7 +43,7 @@ def explore(
 ) -> Coverage:
     """Run a scenario without faults, then with a fault at each request and watch event of its controllers, then with combinations.
 
-    After each step, every run has to converge to the fault-free state, with nothing stuck terminating, leaked or made anew.
+    After each step, every run has to converge to the fault-free state, with nothing stuck terminating, leaked or recreated.
 
     Args:
         scenario: A function of a new ``Cluster`` that adds a controller or an operator and gives it work.
@@ -59,7 +59,7 @@ def explore(
             as the function of ``sweep`` is, and reads its files there.
         budget: The number of combinations. By default 50 for a reconcile function, 10 for kopf and 2 for a process.
         max_runs: The most systematic runs. If there are more, a seeded sample is run.
-        max_writes: So many writes of the controllers without a second's pause are a hot loop.
+        max_writes: This many controller writes without a pause of one second count as a hot loop.
         nodes: As for ``Cluster``.
         progress: Called after each run with the numbers of finished and of planned runs.
         **options: Further arguments of ``Cluster``.

@@ -13,7 +13,7 @@ _PATTERN = re.compile(r"(?:(?P<kind>[A-Z]\w*)(?:/(?P<name>[^:]+))?(?:[:.]|$))?\.
 
 
 def flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    """The path and value of each leaf. List entries go by their name or type; empty and absent fields are alike."""
+    """Yield the path and value of each leaf. List entries are keyed by their name or type; empty fields count as absent."""
     if isinstance(value, dict):
         for key, item in value.items():
             yield from flatten(item, f"{path}.{key}" if path else key)

@@ -1,4 +1,4 @@
-"""What kopf does by itself, and its own faults, which no handler can prevent."""
+"""Recognize kopf's own requests, and failures caused by kopf itself, which no handler can prevent."""
 
 from typing import Any
 
@@ -45,7 +45,7 @@ class SplitPatches:
     """Finds where kopf has patched an object, but not yet its status.
 
     Attributes:
-        spans: The numbers of the requests after which that is so.
+        spans: The ranges of request numbers between the two patches.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""What changes with the cluster's seed, clock and revisions alone, learned from several runs without faults."""
+"""Learn which names and values depend only on the seed, clock and revisions, by comparing several fault-free runs."""
 
 import re
 from base64 import b64decode
@@ -16,7 +16,7 @@ _TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:
 
 
 class Generated:
-    """The random names and values of a scenario. They may be anything, but a copy of a value has to stay equal to it."""
+    """The random names and values of a scenario. Comparisons ignore them, but check that a copied value still equals its source."""
 
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
         self._patterns = name_patterns(reference, variations)
@@ -43,7 +43,10 @@ class Generated:
 
 
 def _copies(fields: list[Field], states: list[State]) -> list[tuple[Field, Field]]:
-    """The pairs of which the second holds the first in every run. Two times or node names can be equal without being copies."""
+    """Return the (source, copy) field pairs in which the copy contains the source's value in every run.
+
+    Timestamps and node names are never sources, since they can be equal by chance.
+    """
     nodes = {meta.name_of(node) for node in states[0].objects["nodes"]}
     samples = {field: [_values(state, field) for state in states] for field in fields}
     values = {field: [value for run in runs for value in run] for field, runs in samples.items()}
@@ -71,7 +74,7 @@ def _plain(kind: str, path: str, value: str) -> str:
 
 
 def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePattern, ...]:
-    """The forms of the names that a controller makes up. Objects of two runs are paired in the order of their creation."""
+    """Infer the patterns of the random names that a controller generates. Objects of two runs are paired in creation order."""
     found = set()
     for resource, ours in reference.chosen_names.items():
         others = [each.chosen_names.get(resource, []) for each in variations]
@@ -83,7 +86,7 @@ def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePa
 
 
 def _form(one: str, two: str) -> tuple[str, str, str]:
-    """The words with which both names begin, a regular expression for the rest, and the words with which both end."""
+    """Return the common prefix of two names, a regular expression for the middle, and their common suffix, split at ``-`` or ``.``."""
     prefix = re.sub(r"[^-.]*$", "", common_start(one, two))
     suffix = re.sub(r"^[^-.]*", "", common_start(*(each[len(prefix) :][::-1] for each in (one, two)))[::-1])
     middles = (each[len(prefix) : len(each) - len(suffix)] for each in (one, two))

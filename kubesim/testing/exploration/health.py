@@ -1,4 +1,4 @@
-"""Whether the controllers work in the run without faults. If they do not, equal results under faults prove nothing."""
+"""Check that the controllers work in the fault-free run. If they do not, equal results under faults prove nothing."""
 
 import re
 from collections.abc import Iterator
@@ -46,7 +46,7 @@ class Health:
         self._cluster = cluster
         self._trace = trace
         self._refused: dict[Attempt, _Streak] = {}
-        self._writers: set[str] = set()  # whose own code has had a write accepted
+        self._writers: set[str] = set()  # controllers with a successful write from their own code
         cluster.supervisor.response_observers.append(self._on_response)
 
     def _on_response(self, attempt: Attempt, error: ApiError | None) -> None:
@@ -61,14 +61,14 @@ class Health:
             self._refused.setdefault(attempt, _Streak(now_ns)).add(now_ns, f"{error.code} {error}")
 
     def _is_routine(self, attempt: Attempt, error: ApiError) -> bool:
-        """Whether a correct controller meets this error, because the cluster changes while it works."""
+        """Whether a correct controller can get this error too, because the cluster changes while it works."""
         server = self._cluster.apiserver
         if error.code == 404 and attempt.verb != "create" and attempt.resource in server.registry.by_name:
             return server.peek(attempt.resource, attempt.namespace, attempt.name) is None
         return error.code in (409, 410, 429) or any(text in str(error) for text in ("is being terminated", "testing value"))
 
     def findings(self) -> Iterator[tuple[Finding, bool]]:
-        """What failed and never succeeded afterwards, each with whether it is grave enough to fail the exploration."""
+        """Yield each failure that no success followed, with whether it is serious enough to fail the exploration."""
         for attempt, streak in self._refused.items():
             request = " ".join(filter(None, (attempt.verb, attempt.resource, attempt.name, attempt.subresource)))
             summary = f"{attempt.user} keeps failing: the apiserver refused {request} {streak.count} time(s), with {streak.message}"
@@ -93,7 +93,7 @@ def _failed_reconciles(controller: Reconciler) -> Iterator[tuple[Finding, bool]]
 
 
 def _failed_handlers(controller: Controller) -> Iterator[tuple[Finding, bool]]:
-    """From kopf's log."""
+    """Find the failed handlers in kopf's log."""
     streaks: dict[tuple[str, str], _Streak] = {}
     working = set()
     for time_ns, line in controller.log:

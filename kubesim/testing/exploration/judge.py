@@ -1,4 +1,4 @@
-"""Judge the run without faults, and the runs with faults against it."""
+"""Check the fault-free run, and compare the runs with faults against it."""
 
 from dataclasses import replace
 from functools import cached_property
@@ -19,11 +19,11 @@ from kubesim.testing.exploration.trace import title
 
 
 class Judge:
-    """Runs the scenario without faults when it is made. Raises Violation if that leaves nothing to compare with.
+    """Runs the scenario without faults on construction. Raises Violation if that run is unusable as a reference.
 
     Attributes:
-        violations: What is wrong without faults, but lets the exploration go on.
-        warnings: What is doubtful without faults, by name.
+        violations: Violations in the fault-free run that do not prevent the exploration.
+        warnings: Warnings about the fault-free run, by name.
         fixed_ports: The ports on which a program has listened in every run without faults.
     """
 
@@ -81,7 +81,7 @@ class Judge:
         return list(health.idle())
 
     def check_determinism(self) -> None:
-        """Run the scenario without faults again. Raises Violation if it goes another way."""
+        """Repeat the fault-free run. Raises Violation if the result differs."""
         run, reference = Run(self.setup), self.reference
         with run.cluster:
             run.play()
@@ -131,7 +131,10 @@ class Judge:
         return (stuck or finding)._replace(differences=differences)
 
     def _judge_steps(self, run: Run) -> Violation | None:
-        """A later step may hide a difference. As the controller may only be late, the verdict is that of a run that ends at the step."""
+        """Compare the state after each step, since a later step may hide a difference.
+
+        The controller may only be late, so a difference is confirmed by a run that stops at that step and converges.
+        """
         for step, expected in self._step_states.items():
             state = run.step_states.get(step)
             if state is None or step in run.unseen_steps or not expected.differences(state):

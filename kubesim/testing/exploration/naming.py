@@ -1,4 +1,4 @@
-"""The name of a finding: ``oracle/symptom/trigger``. It holds no number, time or generated name, so it outlasts edits of the scenario."""
+"""Name a finding as ``oracle/symptom/trigger``. The name has no number, time or generated name, so it survives edits of the scenario."""
 
 import re
 from collections.abc import Container, Sequence
@@ -11,7 +11,7 @@ SYMPTOMS_MAX = 3
 
 
 def name_of(oracle: str, symptom: str, faults: Plan) -> str:
-    """As ``end-state/Secret-missing/create-secrets``. It needs no quoting in a shell."""
+    """Return a name such as ``end-state/Secret-missing/create-secrets``. It needs no quoting in a shell."""
     trigger = "+".join(sorted({_trigger(each) for each in faults}))
     return "/".join(re.sub(r"[^\w.,+-]+", "-", part).strip("-") for part in (oracle, symptom, trigger) if part)
 
@@ -23,7 +23,7 @@ def _trigger(fault: Injection) -> str:
 
 
 def symptom_of(differences: Sequence[Difference], own_kinds: Container[str]) -> str:
-    """What differs, without what follows from it: objects count before fields, and the controller's own kinds before others."""
+    """Name the primary difference. Missing or extra objects rank before fields, and the controller's own kinds before others."""
     ranked = [(bool(each.fields), _kind(each) not in own_kinds, _symptom(each)) for each in differences]
     first = min(ranked)[:2]
     return ",".join(sorted({each[2] for each in ranked if each[:2] == first})[:SYMPTOMS_MAX])

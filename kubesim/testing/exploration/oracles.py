@@ -1,4 +1,4 @@
-"""Checks of an end state that equality with the fault-free one does not cover."""
+"""Checks for bugs that comparing the end state with the fault-free one would miss."""
 
 import re
 from collections import Counter
@@ -15,7 +15,7 @@ CLAIMS = "persistentvolumeclaims"
 
 
 def stuck(state: State) -> Finding | None:
-    """An object that a finalizer keeps terminating."""
+    """Find an object that is stuck terminating on a finalizer."""
     for obj in state.live.values():
         if meta.is_terminating(obj) and obj["metadata"].get("finalizers") and not state.ignore.covers(obj):
             finalizers = ", ".join(obj["metadata"]["finalizers"])
@@ -24,7 +24,10 @@ def stuck(state: State) -> Finding | None:
 
 
 def leaked(state: State) -> Finding | None:
-    """An ownerless object that a controller made for another, by its name or labels, and did not touch when that was deleted."""
+    """Find an object without ownerReferences that a controller created for a deleted object and did not clean up.
+
+    The two are linked by the deleted object's name appearing in the other's name, labels or annotations.
+    """
     trace = state.trace
     subjects = {write.uid: write.obj for write in trace.actions}
     living = [meta.name_of(obj) for uid, obj in subjects.items() if uid in state.live]
@@ -48,7 +51,10 @@ def _mentions(obj: Object, name: str) -> bool:
 
 
 def lost(reference: State, state: State) -> Finding | None:
-    """An object that the run without faults keeps, and that was deleted and made again. A new volume claim looks equal, but is empty."""
+    """Find an object that the fault-free run keeps, but that was deleted and recreated here.
+
+    Any such deletion of a PersistentVolumeClaim is data loss: a new claim looks the same, but its volume is empty.
+    """
     trace, found = state.trace, []
     added = Counter(each.place for each in trace.deletions.values()) - Counter(each.place for each in reference.trace.deletions.values())
     for uid, deletion in trace.deletions.items():
@@ -65,7 +71,7 @@ def lost(reference: State, state: State) -> Finding | None:
 
 
 def surplus(reference: Trace, trace: Trace, ignore: Ignore) -> list[Finding]:
-    """Objects with generated names that a controller made too many of, and deleted again, so that the states are equal."""
+    """Find extra objects with ``generateName`` that a controller created and deleted again. The end state does not show them."""
     more = _discarded(trace, ignore) - _discarded(reference, ignore)
     text = "the controller created and deleted {} {} object(s) more than without faults; use fixed names or expectations if that does harm"
     return [Finding("surplus", text.format(count, kind), symptom=kind) for kind, count in more.items()]
@@ -84,13 +90,16 @@ def _is_kept(reference: Trace, birth: Write, step: int) -> bool:
 
 
 def _is_orphan_from_birth(trace: Trace, birth: Write) -> bool:
-    """Whether a controller whose cache lags made it for an owner that was deleted already."""
+    """Whether the object's owner was already deleted when a controller with a stale cache created it."""
     deletions = (trace.deletions.get(owner["uid"]) for owner in meta.owner_references_of(birth.obj))
     return any(each is not None and each.revision < birth.revision for each in deletions)
 
 
 def _is_made_again(trace: Trace, birth: Write, deletion: Write) -> bool:
-    """Not counted: the Pods of workloads, one of several equal objects with generated names, and a create that is undone at once."""
+    """Whether the object was recreated under the same name.
+
+    Objects of built-in controllers, objects with ``generateName``, and creates that are undone at once do not count.
+    """
     is_own = any(each is birth for each in trace.writes) and "generateName" not in birth.obj["metadata"]
     has_successor = any(each.place == birth.place and each.revision > birth.revision for each in trace.births.values())
     return is_own and has_successor and deletion.time_ns > birth.time_ns

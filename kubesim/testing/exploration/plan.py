@@ -20,7 +20,7 @@ class Injection(NamedTuple):
         after: How many of these requests, events or steps come before the fault.
         seconds: How long the controller is down, or its watch is held.
         lag: How many revisions the apiserver is behind when the controller restarts.
-        through: If not 0, the fault lasts until so many steps are over.
+        through: If not 0, the fault lasts until this many steps have finished.
     """
 
     kind: str

@@ -1,4 +1,4 @@
-"""What only an exploration of an external program needs: its ports, and the limits that the verdict has to name."""
+"""Helpers for exploring an external program: its ports, and warnings about what could not be checked."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -38,7 +38,7 @@ def has_virtual_clock(controllers: Iterable[Controller]) -> bool:
 
 
 def is_misplaced(run: Run, reference: Trace) -> bool:
-    """Whether a program's requests came in another number than without faults, so that the first fault missed its place."""
+    """Whether the first fault hit at another step or time than planned, because the program's request count varied."""
     fault = run.plan[0] if run.plan else None
     if fault is None or not fault.verb:
         return False
@@ -70,7 +70,7 @@ def late_timers(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
 
 
 def _late_write(run: Run) -> tuple[Write, int] | None:
-    """The first write on a timer that is longer than what the scenario has waited since its own last write."""
+    """Find the first write triggered by a timer that is longer than the scenario's wait after its own last write."""
     cluster, trace = run.cluster, run.trace
     waited_ns = cluster.kernel.now_ns - max((action.time_ns for action in trace.actions), default=cluster.start_ns)
     change_ns, count = cluster.supervisor.progress.time_ns, len(trace.writes)

@@ -1,4 +1,4 @@
-"""The run without faults, and whether another run ends differently. What only a suspicious run needs is computed at its first use."""
+"""The fault-free reference run, and comparisons with it. Additional reference runs are made lazily, when a run first differs."""
 
 from dataclasses import replace
 from functools import cached_property
@@ -17,7 +17,7 @@ ORDERS = 24
 
 
 class Reference:
-    """The end state of a run without faults whose cluster is still open."""
+    """The end state of a fault-free run. Construct it while the run's cluster is still open."""
 
     def __init__(self, run: Run) -> None:
         self.setup = run.setup
@@ -26,12 +26,15 @@ class Reference:
         self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
 
     def prepare(self) -> None:
-        """Call once the run's cluster is closed. For a program, do now what would otherwise start a second copy beside a later run."""
+        """Call this after closing the run's cluster.
+
+        For an external program it makes the additional reference runs now, so that two copies of the program never run at once.
+        """
         if any(isinstance(each, ExternalProgram) for each in self.controllers.values()):
             self._generated  # noqa: B018
 
     def is_comparable(self, run: Run) -> bool:
-        """Whether the scenario did the same as without faults, or had no excuse not to."""
+        """False if the scenario made different writes because it ran ahead of a controller that was still recovering."""
         ours, theirs = ([(each.verb, each.resource) for each in trace.actions] for trace in (self.state.trace, run.trace))
         return not run.is_overtaken or ours == theirs
 
@@ -40,7 +43,7 @@ class Reference:
         return not self.state.differences(state) or not self._generated.differences(self.state, state)
 
     def differences(self, run: Run) -> list[Difference]:
-        """What no fault-free run explains, and what does not heal with time."""
+        """Return the differences that no fault-free run shows too, and that remain after another hour."""
         state = run.state()
         if not self.state.differences(state) or not self._unexplained(run, self.state, state):
             return []
@@ -83,7 +86,7 @@ def end_state(setup: Setup, lingers: bool = False) -> State | None:
 
 
 def _was_never_due(run: Run, reference: State, difference: Difference) -> bool:
-    """Whether objects are missing only because the scenario went on before any controller could have made them."""
+    """Whether objects are missing only because the scenario moved on before any controller could have created them."""
     missing = len(difference.expected) - len(difference.found)
     births = filter(None, (reference.trace.births.get(meta.uid_of(obj)) for obj in difference.expected))
     actions = zip(reference.trace.actions, run.trace.actions)
@@ -93,7 +96,10 @@ def _was_never_due(run: Run, reference: State, difference: Difference) -> bool:
 
 
 def _is_set_up(trace: Trace, step: int, following: int, difference: Difference) -> bool:
-    """Whether objects are made once, for an object that ``step`` creates and ``following`` only edits, and not one for each version."""
+    """Whether the objects are created once per parent, rather than once per version of it.
+
+    The parent is an object that the scenario creates in ``step`` and only edits in ``following``.
+    """
     created = {each.uid for each in trace.actions if (each.step, each.verb) == (step, "create")}
     is_edited = any(each.uid in created and each.step == following and each.verb != "delete" for each in trace.actions)
     kinds = {each.obj["kind"] for each in trace.births.values() if each.step == following}

@@ -15,11 +15,11 @@ from kubesim.types import Object
 
 DIFFERENCES_SHOWN_MAX = 8
 WIDTH = 100
-SLOWNESS = ("end-state", "terminating", "leak", "scenario", "convergence", "idle")  # the oracles that a sleeping program can trip
+SLOWNESS = ("end-state", "terminating", "leak", "scenario", "convergence", "idle")  # oracles that a merely slow program can fail
 
 
 class Finding(NamedTuple):
-    """What an oracle holds against a run. ``symptom`` tells it from the oracle's other findings."""
+    """A problem that an oracle found in a run. ``symptom`` distinguishes it from the oracle's other findings."""
 
     oracle: str
     summary: str
@@ -29,12 +29,12 @@ class Finding(NamedTuple):
 
 
 class Evidence(NamedTuple):
-    """What a run leaves for its report."""
+    """The data from a run that its report needs."""
 
     timeline: list[str]
     last_error: str
     logs: Mapping[str, list[str]]  # by operator
-    patience: float  # that of a program in real time, or 0
+    patience: float  # of a program on the real clock; otherwise 0
     framework_fault: str
 
 
@@ -47,7 +47,7 @@ class Violation(PicklableError, AssertionError):
         name: The oracle, the symptom and the trigger, as ``end-state/Secret-missing/create-secrets``. Findings are grouped and
             accepted by it.
         summary: What is wrong.
-        faults: The faults that it takes, none of which can be left out. Empty if the scenario fails without faults.
+        faults: A minimal set of faults that reproduces it. Empty if the scenario fails without faults.
         timeline: The writes of the scenario and the controllers, and the faults between them.
         differences: The objects that differ from the run without faults.
         last_error: The controllers' last exceptions, as text.

@@ -31,13 +31,13 @@ from kubesim.types import Object
 
 Scenario = Callable[[Cluster], object]
 Invariant = Callable[[Cluster], object]
-VARIATION_NS = 17 * SECOND  # by which each variation starts later
+VARIATION_NS = 17 * SECOND  # each variation starts this much later than the previous one
 RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
 
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What a run is made of, besides its faults."""
+    """The configuration of a run, apart from its faults."""
 
     scenario: Scenario
     invariants: Sequence[Invariant]
@@ -45,7 +45,7 @@ class Setup:
     ignore: Ignore
     max_writes: int
     selection: Selection = field(default_factory=Selection)
-    steps: int = 0  # if not 0, the scenario ends after so many
+    steps: int = 0  # if not 0, the scenario ends after this many steps
     variation: int = 0  # if not 0: other generated values, times and revisions
     shuffles_work: bool = False
     is_patient: bool = False  # each step also waits for convergence
@@ -53,11 +53,14 @@ class Setup:
 
 
 class NeedsWallClock(BaseException):
-    """The scenario has started a program on the real clock in a cluster with the default date. Its argument reads that clock."""
+    """Raised to repeat a run at today's date, because the scenario started a program on the real clock.
+
+    Its argument is a function that reads the wall clock.
+    """
 
 
 class _Stop(BaseException):
-    """Ends the scenario, past any ``except Exception`` of the scenario."""
+    """Ends the scenario. The scenario's ``except Exception`` does not catch it."""
 
 
 class ExploredCluster(Cluster):
@@ -119,7 +122,7 @@ class Run:
         self.is_overtaken = self.is_interrupted = self.is_held = False
         self.unseen_steps = range(0)
         self.step_states: dict[int, State] = {}
-        self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # that never found their objects
+        self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # invariants that always got a 404
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
         cluster._explored = self
         self._supervisor = cluster.supervisor
@@ -137,7 +140,7 @@ class Run:
             self._supervisor.touch(Attempt("patch", "namespaces", "", "kube-public", ""))
             Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
         self._reseed_uids(self.setup.config.seed, "start")
-        self._supervisor.faults.add(  # the later first, so that it also counts the request that the earlier one refuses
+        self._supervisor.faults.add(  # add the later fault first, so that it also counts the request that the earlier one fails
             Fault(
                 each.kind, (each.verb,), (each.resource,), users=(each.user,), after=each.after, times=1, delay_ns=each.seconds * SECOND,
                 lag=each.lag,
@@ -179,7 +182,7 @@ class Run:
         return State(objects, self.trace, self.setup.ignore)
 
     def violation(self, finding: Finding) -> Violation:
-        """The report of a finding in this run. If none of its faults has hit, they are not to blame."""
+        """Build the report of a finding. It lists no faults if none was triggered."""
         plan = self.plan
         if plan and self.programs and not self.trace.hit_count:
             summary = f"the scenario is not deterministic without faults: in a run that no fault reached, {finding.summary}"
@@ -223,7 +226,7 @@ class Run:
 
     @contextmanager
     def step(self) -> Iterator[None]:
-        """Place the faults of one step around it."""
+        """Wrap one step of the scenario, and inject the faults that are planned before and after it."""
         if in_process(self.cluster.kernel):  # a spawned function that waits is no step of the scenario
             yield
             return
@@ -268,7 +271,7 @@ class Run:
             self.cluster.faults.start({"fault": fault.kind, "component": fault.user, "duration": fault.seconds})
 
     def _lag_of(self, fault: Injection) -> int:
-        """In revisions. That of a program counts no Leases and Events, whose number differs between runs."""
+        """Return a fault's lag in revisions. For a program, Leases and Events are not counted, since their number varies."""
         if not isinstance(self._supervisor.controllers[fault.user], ExternalProgram):
             return fault.lag
         first_unseen = self.trace.revisions[-fault.lag :][0]
@@ -321,7 +324,7 @@ class Run:
                 self.unchecked[index] = error
 
     def _fail(self, finding: Finding) -> None:
-        """End the run after the present event: raising here would tear a write."""
+        """End the run after the current event. Raising here would interrupt a write halfway."""
         if self.finding is None:
             self.finding = finding
             self.cluster.kernel.soon(_stop)
@@ -343,7 +346,7 @@ def _is_hot(error: NotConverged) -> bool:
 
 
 def _is_failure(error: BaseException) -> bool:
-    """Whether it is a failed check; ``pytest.fail`` raises no Exception, and hypothesis' ``assume`` has to pass through."""
+    """Whether an exception is a failed check. That of ``pytest.fail`` is not an Exception; hypothesis' ``assume`` must propagate."""
     return type(error).__name__ == "Failed" or (isinstance(error, Exception) and not type(error).__module__.startswith("hypothesis."))
 
 

@@ -109,7 +109,7 @@ def _condition(value: Any) -> Any:
 
 
 def _sources(folder: Path, value: Any) -> list[Any]:
-    """Objects, YAML strings and the paths of manifests, which start at ``folder``."""
+    """Objects, YAML strings and the paths of manifests, which are relative to ``folder``."""
     found = [each if isinstance(each, dict) or "\n" in str(each) else folder / str(each) for each in _listed(value)]
     for each in found:
         if isinstance(each, Path) and not each.exists():

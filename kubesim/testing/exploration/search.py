@@ -1,4 +1,4 @@
-"""The order of the runs, and what becomes of their violations: each single fault first, then seeded combinations."""
+"""Schedule the runs of an exploration and collect their violations: each single fault first, then seeded combinations."""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -96,7 +96,7 @@ class Search:
         return plans[:max_runs]
 
     def _combinations(self, count: int) -> list[Plan]:
-        """Up to a third let a request fail once more, since code that retries is rarely tested."""
+        """Draw combinations. Up to a third also fail the retry of a failed request, since retry code is rarely tested."""
         plans = [self._draw(self._repeats) for _ in range(min(count // 3, len(self._repeats)))]
         return plans + [self._draw(self._pool) for _ in range(min(count - len(plans), len(self._pool)))]
 

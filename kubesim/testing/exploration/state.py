@@ -1,4 +1,4 @@
-"""End states, compared up to what a cluster generates: names, uids, times, addresses and placement."""
+"""Compare end states, ignoring what a cluster generates: names, uids, times, addresses and placement."""
 
 import re
 from collections import Counter, defaultdict
@@ -37,7 +37,7 @@ Mask = Mapping[tuple[str, str], bool]  # the object name and path of each field 
 
 
 class NamePattern(NamedTuple):
-    """The form of names that a controller makes up for a resource: ``middle`` is a regular expression for the random part."""
+    """The pattern of the names that a controller generates for a resource. ``middle`` is a regular expression for the random part."""
 
     resource: str
     prefix: str
@@ -163,12 +163,12 @@ class State:
 
 @lru_cache(maxsize=4096)
 def _has_generated(text: str) -> bool:
-    """Paths and most values recur in every run."""
+    """Whether a string contains a generated value. Cached, since paths and most values recur in every run."""
     return _GENERATED.search(text) is not None
 
 
 def _sorted_if_json(text: str) -> str:
-    """The order of keys in an embedded copy of an object, such as kopf's last handled configuration, means nothing."""
+    """Sort the keys of embedded JSON, such as kopf's last handled configuration, since their order is irrelevant."""
     if text.startswith('{"'):
         with suppress(ValueError):
             return orjson.dumps(orjson.loads(text), option=orjson.OPT_SORT_KEYS).decode()

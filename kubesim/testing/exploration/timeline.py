@@ -11,7 +11,7 @@ LINES_MAX = 24
 LOG_LINES_BEFORE = 4
 LOG_CHARS_MAX = 200
 FRAMES_MAX = 2
-Entry = tuple[int, str]  # the cluster's time in ns, and a text
+Entry = tuple[int, str]  # the cluster's time in ns, and a message
 _FRAME = re.compile(r'\s*File "[^"]*", line \d+')
 _HEADINGS = ("Traceback (most recent call last)", "During handling of the above exception", "The above exception was the direct cause")
 _LIBRARY = re.compile(r"-packages[/\\]|[/\\]lib[/\\]python3|[/\\](?:kubesim[/\\]server|kopf[/\\]_\w+|kubernetes\w*[/\\]client)[/\\]|^<")
@@ -33,7 +33,7 @@ def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> lis
 
 
 def _lines(entries: Iterable[Entry]) -> Iterator[Entry]:
-    """Of a traceback only the exceptions remain, each with the innermost frames of the operator's own code."""
+    """Format log entries. Tracebacks are reduced to each exception and the innermost frames in the operator's own code."""
     frames: list[list[Entry]] = []
     for time_ns, line in _distinct_lines(entries):
         if _FRAME.match(line):
@@ -48,7 +48,7 @@ def _lines(entries: Iterable[Entry]) -> Iterator[Entry]:
 
 
 def _distinct_lines(entries: Iterable[Entry]) -> Iterator[Entry]:
-    for text, repeats in groupby(entries, key=itemgetter(1)):  # a timer says the same again and again
+    for text, repeats in groupby(entries, key=itemgetter(1)):  # a timer logs the same line repeatedly
         time_ns = next(repeats)[0]
         yield from ((time_ns, line[:LOG_CHARS_MAX]) for line in text.splitlines() if line.strip(" \t^~"))
 

@@ -15,10 +15,10 @@ from kubesim.types import Object
 
 
 class Point(NamedTuple):
-    """A request or a watch event of a controller: a place for a fault."""
+    """A request or a watch event of a controller, at which a fault can be injected."""
 
     attempt: Attempt
-    after: int  # earlier ones of the same user, verb and resource
+    after: int  # the number of earlier points with the same user, verb and resource
     events: int  # earlier events of the same user and resource
     step: int
     revision: int
@@ -91,7 +91,7 @@ class Trace:
         self._cluster = cluster
         self._progress = cluster.supervisor.progress
         self._progress_count = -1
-        self._attempted: dict[Attempt, int] = {}  # -> the progress count at the last time
+        self._attempted: dict[Attempt, int] = {}  # the progress count when each attempt was last seen
         self._repeats: dict[tuple[str, str], Point] = {}  # by user and resource: the last write request, if it was left out of ``points``
         self.lines: list[tuple[int, str]] = []
 
@@ -186,7 +186,7 @@ class Trace:
 
 
 def _is_place(attempt: Attempt) -> bool:
-    """A list that fills a cache is retried by the framework, so a fault there would not reach the controller's code."""
+    """Whether to inject faults at this request. Lists that fill a cache are skipped: the framework retries them itself."""
     is_own_read = attempt.verb in READS and attempt.version != "0" and not frameworks.is_kopf(attempt)
     return attempt.resource not in NOISE and (is_own_read or attempt.verb in (*WRITES, "event"))
 

@@ -14,9 +14,9 @@ from kubesim.testing.exploration.report import Finding, Violation
 from kubesim.testing.exploration.run import Run
 
 FAULTS_MAX = 4  # a plan of this size is not extended
-REPEATS = 3  # attempts to see a finding in a program again, or to hit the right request
+REPEATS = 3  # attempts to reproduce a finding in a program, or to hit the right request
 EXTENSIONS = 8  # drawn from each run
-CLEAR_RUNS = 50  # after so many, the objects of finished runs are dropped from the process-wide caches
+CLEAR_RUNS = 50  # after this many runs, the objects of finished runs are dropped from the process-wide caches
 
 
 class Outcome(NamedTuple):
@@ -27,7 +27,7 @@ class Outcome(NamedTuple):
     gap: Literal["", "unreached", "inconclusive", "unrepeated"] = ""
     extensions: tuple[Plan, ...] = ()  # each adds a fault from the run's own trace, so it also reaches the requests of recovery
     repeats: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
-    doubts: tuple[Finding, ...] = ()  # about a run that passed
+    doubts: tuple[Finding, ...] = ()  # warnings about a run that passed
 
 
 class Trials:

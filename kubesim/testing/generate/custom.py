@@ -90,7 +90,7 @@ def _body(schema: Object, samples: list[Object]) -> Object:
 
 
 def _values(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
-    """Containers are drawn here, a few entries each, since real CRDs have thousands of fields; scalars by hypothesis-jsonschema."""
+    """A strategy for a schema. Scalars come from hypothesis-jsonschema; objects and lists stay small, since CRDs can be huge."""
     if schema.get("enum"):
         return st.sampled_from(schema["enum"])
     if schema.get(OPEN) and samples and not schema.get("properties"):
@@ -143,7 +143,7 @@ def _each_like(items: list[Any]) -> st.SearchStrategy[list[Any]]:
 
 
 def _lazily(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
-    """Unlike ``st.deferred``, hypothesis does not unfold this before the first draw."""
+    """Build the strategy at its first draw. With ``st.deferred``, hypothesis would expand it earlier."""
     build = cache(lambda: _values(schema, samples))
     return st.none().flatmap(lambda _: build())
 

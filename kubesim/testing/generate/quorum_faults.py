@@ -51,7 +51,7 @@ def _long_seconds(quorum: Quorum) -> int:
 
 @lru_cache(64)
 def _of_functions(functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
-    """Pauses come twice as often: few programs expect one."""
+    """Return the faults of spawned functions. Pauses are drawn twice as often, since few programs handle them."""
     table = _of_hosts(functions, PROCESS)
     return _drawn([table[0], *table], kinds, long_seconds)
 
@@ -88,7 +88,7 @@ def _all(**values: Collection[Any]) -> list[Object]:
 
 
 def _drawn(table: Table, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
-    """A fault is three choices of the same types whatever its kind, so hypothesis shrinks it in a few runs."""
+    """Draw a fault as three choices whose types do not depend on its kind, so that hypothesis shrinks it in a few runs."""
     fitting = [(kind, choices) for kind, choices in table if kind in kinds and choices]
     if not fitting:
         return st.nothing()

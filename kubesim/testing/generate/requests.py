@@ -1,4 +1,4 @@
-"""Faults that wait for the controllers' own requests, as those of ``explore`` do, instead of lasting for a span of time."""
+"""Faults that are triggered by the controllers' requests, as in ``explore``, instead of lasting for a span of time."""
 
 from collections.abc import Collection
 from typing import NamedTuple
@@ -18,7 +18,7 @@ SKIPPED = (0, 0, 0, 0, 0, 0, 1, 1, 2, 3, 4, 6, 9)  # most examples have few requ
 
 
 class RequestFault(NamedTuple):
-    """A fault at the next write, update, get or watch event of the controllers, ``after`` so many others.
+    """A fault at the next write, update, get or watch event of the controllers, after skipping ``after`` of them.
 
     With ``stale_cache``, the controller retries or restarts with a cache that lacks the write. It hits ``times`` requests in a row.
     """
@@ -48,7 +48,7 @@ def request_faults(kinds: Collection[str] | None = None) -> st.SearchStrategy[Re
 
 
 class _OwnRequest(api.Fault):
-    """Spares Events, Leases and kopf's own requests, where it would find faults of the framework."""
+    """Skips Events, Leases and kopf's own requests, where a fault would only test the framework."""
 
     __slots__ = ()
 
@@ -66,7 +66,7 @@ class RequestFaults:
         self._hiding: list[api.Fault] = []  # those that also hold the cache when they hit
 
     def arm(self, wanted: RequestFault) -> None:
-        """Let a fault wait for its request."""
+        """Install a fault, to be triggered by a later request."""
         seconds = LONG_SECONDS if wanted.kind == api.COALESCE else SHORT_SECONDS
         fault = _OwnRequest(wanted.kind, VERBS[wanted.at], after=wanted.after, times=wanted.times, delay_ns=seconds * SECOND)
         if wanted.stale_cache and wanted.kind == api.CRASH_AFTER:
@@ -89,6 +89,6 @@ class RequestFaults:
         return any(not fault.hits for fault in self._armed)
 
     def disarm(self) -> None:
-        """Remove them all."""
+        """Remove all installed faults."""
         while self._armed:
             self._faults.remove(self._armed.pop().id)
