@@ -1,4 +1,4 @@
-"""Preemption: which Pods of lower priority would have to go from which node, and which node is the least harm.
+"""Preemption candidates: the lower-priority victims on each node, and the criteria for choosing among nodes.
 
 Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreemption/default_preemption.go.
 """
@@ -23,7 +23,7 @@ class Candidate(NamedTuple):
     violation_count: int
 
     def measures(self) -> tuple[int, int, int, int, int]:
-        """What candidates are compared by, each time the lowest is the best: violations, highest priority, sum, count, start backwards."""
+        """The sort key, lowest first: PDB violations, highest victim priority, priority sum, victim count, negated start time."""
         highest = self.victims[0].facts.priority
         priority_sum = sum(info.facts.priority + PRIORITY_OFFSET for info in self.victims)
         start = min(info.start_number() for info in self.victims if info.facts.priority == highest)

@@ -1,7 +1,7 @@
-"""What preempting on each node would do: which Pods it would cost, or why even evicting all of lower priority would not help.
+"""Dry-run preemption on each node: find the victims, or the reason why evicting all lower-priority Pods would not help.
 
-Nodes where only amounts can change the verdict are evaluated together in compiled code. On the others, Pods are taken off the table
-and put back one by one (``try_on_table``), which is also the reference.
+Nodes where only resource fit matters are evaluated together in compiled code. On the others, ``try_on_table`` removes the Pods from the
+node table and adds them back one by one. It is also the reference implementation.
 
 Dimension key: K rows in the order of the search. Upstream: pkg/scheduler/framework/preemption (DryRunPreemption, pickOneNodeForPreemption).
 """
@@ -24,7 +24,7 @@ from kubesim.scheduler.state.arrays import Bools, Ints
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-VIOLATIONS, VICTIM_COUNT, MEASURES = 0, 3, 5  # among ``Candidate.measures``
+VIOLATIONS, VICTIM_COUNT, MEASURES = 0, 3, 5  # two indexes into ``Candidate.measures``, and its length
 
 
 class Preemption:
@@ -57,12 +57,12 @@ class DryRuns:
         self._state, self._pod, self._evictable, self._rows = state, pod, evictable, rows
         self._measures_K5 = np.zeros((0, MEASURES), np.int64)  # of the rows evaluated so far, like the next two
         self._lineups: list[Lineup] = []
-        self._rooms_KW: list[Ints] = []  # after preemption
+        self._rooms_KW: list[Ints] = []  # free resources after preemption
         self._nominator = evictable.rooms.nominator
-        self._tried: dict[int, Candidate | Rejection] = {}  # by position: the outcomes on the table
+        self._tried: dict[int, Candidate | Rejection] = {}  # the results of try_on_table, by position
         demands = [demand for plugin, demand, _ in state.kernels_of_filters if plugin.name == "NodeResourcesFit"]
         self._reprieve = Reprieve(evictable.rooms, demands[0] if demands else Demand((), ()))
-        is_attracted = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))  # an eviction may close a node
+        is_attracted = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))  # a victim may be its affinity target
         is_compiled = len(demands) == len(state.kernels_of_filters) == 1 and not is_attracted
         self._entangled = entangled_rows(state, pod, self._nominator) if is_compiled else None
 
@@ -97,7 +97,7 @@ class DryRuns:
         self._measures_K5 = np.concatenate((self._measures_K5, measures))
 
     def _is_decided_by_amounts(self, rows: Ints) -> Bools:
-        """Where every other filter passes, and so would pass with fewer Pods on the node."""
+        """Return the rows where only resource fit matters: all other filters pass, and still would with fewer Pods."""
         state, pod = self._state, self._pod
         if self._entangled is None:
             return np.zeros(len(rows), bool)
@@ -112,7 +112,7 @@ class DryRuns:
         return passed
 
     def _on_table(self, position: int) -> Candidate | Rejection:
-        """The outcome is kept for the signature until the row has a new lineup; the state drops it when other rows matter."""
+        """Run ``try_on_table``, cached per signature until the row's ``Lineup`` changes or PreFilter runs again."""
         state, row, lineup = self._state, int(self._rows[position]), self._lineups[position]
         if self._pod.uid in self._nominator:
             return try_on_table(state, self._pod, row, self._nominator)
@@ -140,7 +140,7 @@ class DryRuns:
 
 
 def try_on_table(state: SignatureState, pod: PodInfo, row: int, nominator: Nominator) -> Candidate | Rejection:
-    """Remove every Pod of lower priority from a row, then put back those that the Pod can live with."""
+    """Remove all lower-priority Pods from a node, then reprieve each one that still lets the Pod fit. The rest are the victims."""
     lower, violating_count = reprieve_order(state.table.pods[row].values(), pod.facts.priority, state.framework.objects)
     if not lower:
         return NO_VICTIMS

@@ -13,18 +13,18 @@ from kubesim.types import Object
 
 
 class ExtenderFailed(Exception):
-    """An extender that must be heard has not answered, or not sensibly."""
+    """An extender that is not ignorable failed or returned an invalid response."""
 
 
 def asked(pod: PodInfo, extenders: Iterable[ExtenderPlugin]) -> list[ExtenderPlugin]:
-    """The extenders that have a word in this Pod's preemption."""
+    """Return the extenders that have a ``preemptVerb`` and are interested in this Pod."""
     return [found for found in extenders if found.extender.preempt_verb and found.is_interested(pod)]
 
 
 def through_extenders(
     pod: PodInfo, candidates: Iterable[Candidate], extenders: Sequence[ExtenderPlugin], table: NodeTable
 ) -> list[Candidate]:
-    """The candidates that they leave, in the order of their rows. Raises ExtenderFailed."""
+    """Pass the candidates through each extender; return the remaining ones in row order. Raises ExtenderFailed."""
     left = {candidate.node_name: candidate for candidate in candidates}
     for plugin in extenders:
         try:
@@ -58,7 +58,7 @@ def _victims(candidate: Candidate, pods: list[Object]) -> Object:
 
 
 def _candidate(name: str, victims: Object, plugin: ExtenderPlugin, table: NodeTable) -> Candidate | None:
-    """One node of an answer; None for one without victims, which an ignorable extender may name."""
+    """Parse one node of an extender's response. Return None if it has no victims and the extender is ignorable."""
     row, url = table.find(name), plugin.extender.url
     if row < 0:
         raise ExtenderFailed(f'node "{name}" not found')

@@ -47,7 +47,7 @@ class NodeCheck:
         self._table.remove_pod(info)
 
     def rejection(self) -> tuple[int, int] | None:
-        """(index of the filter, code) of the first rejection, with the Pods nominated here and then without; None when it fits."""
+        """Return (filter index, code) of the first rejection, or None. Filters run with the nominated Pods, then without."""
         if self._nominated:
             added = [pod.copy() for pod in self._nominated]
             for pod in added:

@@ -1,7 +1,7 @@
-"""What nominated Pods mean for another Pod: on their nodes, the filters must pass with those of at least its priority added.
+"""Account for nominated Pods: a Pod must pass the filters with the node's nominated Pods of equal or higher priority added.
 
-Where only amounts decide, the nominated requests are arrays and all nodes are checked in one compiled pass. Any other nominated
-node gets a ``NodeCheck``.
+Where only resource fit matters, the nominated requests are kept in arrays and all nodes are checked in one compiled pass. Any other node
+with nominated Pods gets a ``NodeCheck``.
 
 Dimension key: N rows. Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """
@@ -26,14 +26,14 @@ PRIORITIES_MAX = 16
 
 
 class Load(NamedTuple):
-    """The requests and the number of the nominated Pods from one priority up."""
+    """The requests and the count, by node, of the nominated Pods at or above one priority."""
 
     rows: Rows
     count_N: Ints
 
 
 class Nominations:
-    """Follows a nominator over a node table."""
+    """Keeps the requests of a nominator's Pods in arrays aligned with the node table."""
 
     def __init__(self, table: NodeTable, nominator: Nominator) -> None:
         self.nominator = nominator
@@ -64,7 +64,7 @@ class Nominations:
             return in_amounts.changed(self._tried(state, pod, rows[in_amounts.filter_N[rows] != OUTSIDE]))
 
     def _entangled(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
-        """Those of the rows that need a trial."""
+        """Return those of ``rows`` that need a ``NodeCheck``, because more than the nominated Pods' requests matters."""
         found = entangled_rows(state, pod, self.nominator)
         return rows if found is None else rows[np.isin(rows, found)]
 

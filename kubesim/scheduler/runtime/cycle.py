@@ -1,7 +1,7 @@
-"""A scheduling cycle by the numpy plugins: every node's rejection, and every plugin's score.
+"""Run a scheduling cycle with the numpy plugins, giving each node's rejection and each plugin's scores.
 
-A Pod that fits never needs it (``placer.py``). It gives the reasons of a Pod that fits nowhere, serves preemption and explanations, and is
-the reference that the compiled cycle is tested against.
+Pods that fit are placed by ``placer.py`` instead. This cycle diagnoses unschedulable Pods, serves preemption and explanations, and is the
+reference that the compiled cycle is tested against.
 
 Dimension key: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go.
 """
@@ -21,17 +21,17 @@ from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 STATES_MAX = 128
-CHANGED_ROWS_SHARE = 64  # more changed rows than one in this many: diagnose all rows again
+CHANGED_ROWS_SHARE = 64  # if more than 1/64 of the rows changed, diagnose all rows again
 
 
 class SignatureState:
-    """The filters of the Pods of one signature, after PreFilter. ``is_plain``: no cached result is used.
+    """The cycle state after PreFilter, shared by all Pods with one signature. With ``is_plain``, no cached result is used.
 
     Attributes:
         filters: (plugin, state) of each filter that was not skipped.
         pre_filter: (plugin, rejection) if PreFilter rejected the Pod.
         node_names: the only nodes that PreFilter allows, or None.
-        kernels_of_filters: (plugin, state, kernel) of the filters that read only a row's amounts.
+        kernels_of_filters: (plugin, state, kernel) of the filters that read only a node's resource totals.
         reads_only_amounts: no other filter reads Pods.
         memo: what PostFilter plugins keep; dropped when PreFilter runs again.
     """
@@ -39,7 +39,7 @@ class SignatureState:
     def __init__(self, framework: Framework, pod: PodInfo, is_plain: bool = False) -> None:
         self.framework = framework
         self.table = framework.table
-        self.pod = pod.copy()  # an assumption writes into the caller's
+        self.pod = pod.copy()  # assuming a Pod modifies the caller's PodInfo
         self.is_plain = is_plain
         self._build()
 
@@ -92,7 +92,7 @@ class SignatureState:
         return table.layout, table.index_of_pods.generation, versions, position
 
     def refresh(self, pod: PodInfo) -> None:
-        """Serve this Pod of the signature, in the cluster as it is now."""
+        """Switch to another Pod with the same signature, and run PreFilter again if the state is stale."""
         self.pod = pod.copy()
         if self._version != self._current_version():
             self._build()
@@ -100,7 +100,7 @@ class SignatureState:
     # ---- filters -------------------------------------------------------------------------------------------------------------
 
     def is_decided_by_kernels(self, row: int) -> bool:
-        """Whether the row passes all filters that read its node, and only amounts can reject it."""
+        """Whether the row passes all filters on the Node object, so that only resource fit can reject it."""
         if not self.reads_only_amounts:
             return False
         if self._node_open[0] != self.table.node_log.end or row >= len(self._node_open[1]):
@@ -112,7 +112,7 @@ class SignatureState:
         return bool(self._node_open[1][row])
 
     def verdict(self, row: int) -> tuple[int, int]:
-        """(filter, code) of a row that kernels decide about."""
+        """Return (filter index, code) for a row for which ``is_decided_by_kernels`` holds."""
         for index, (plugin, _) in enumerate(self.filters):
             for asked, _, kernel in self.kernels_of_filters:
                 if asked is plugin and (code := kernel.at(row)):

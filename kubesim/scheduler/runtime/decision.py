@@ -29,11 +29,11 @@ class ScheduleResult:
         self.result = result
         self.node_name = node_name
         self.message = message  # of the event and the condition, when it was not scheduled
-        self.is_nominated = False  # the node that it was nominated to was taken, without looking at others
+        self.is_nominated = False  # its nominated node was chosen without evaluating other nodes
         self.diagnosis: Diagnosis | None = None  # when it was unschedulable
         self.post_filter: PostFilterResult | None = None
         self.unschedulable_plugins: tuple[str, ...] = ()
-        self.awaits: tuple[str, ...] = ()  # after an error: it repeats until an event of these plugins
+        self.awaits: tuple[str, ...] = ()  # the error recurs until an event that these plugins registered for
 
     def of(self, pod: PodInfo) -> "ScheduleResult":
         """The same decision about another Pod."""
@@ -59,7 +59,7 @@ def refusal_message(rejection: Rejection) -> str:
 
 
 def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> ScheduleResult:
-    """Run PostFilter for a Pod that fits nowhere, and word the decision."""
+    """Run PostFilter for a Pod that fits nowhere, and build the result with its message."""
     decision = ScheduleResult(info, UNSCHEDULABLE)
     decision.diagnosis = diagnosis
     if state.table.node_count:
@@ -70,7 +70,7 @@ def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) ->
 
 
 def _post_filter(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> PostFilterResult | None:
-    """Run PostFilter until one clears a node; otherwise all have had their say. None when there is no such plugin."""
+    """Run the PostFilter plugins until one makes the Pod schedulable. Return None if the profile has none."""
     messages = []
     requests: tuple[Any, ...] = ()
     clears_nomination = False
@@ -78,7 +78,7 @@ def _post_filter(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> 
         return None
     for plugin in state.framework.post_filter:
         if plugin.needs_pre_filter and not state.has_run_pre_filter(plugin):
-            return PostFilterResult("not found", code=ERROR)  # upstream: its cycle state is not there
+            return PostFilterResult("not found", code=ERROR)  # upstream fails to read the plugin's cycle state
         outcome = plugin.post_filter(info, diagnosis, state)
         if outcome.node_name or outcome.code == ERROR:
             return outcome

@@ -119,7 +119,7 @@ class Framework:
         return features | IMAGES if self.table.has_images else features
 
     def plugins_for(self, pod: PodInfo) -> ActivePlugins:
-        """The plugins without the built-in ones whose ``feature`` the Pod lacks."""
+        """Return the plugins for a Pod, skipping built-in ones whose ``feature`` the Pod does not use."""
         return self.plugins_with(self.features(pod))
 
     def plugins_with(self, features: int) -> ActivePlugins:
@@ -162,7 +162,7 @@ class Framework:
         return None
 
     def _after(self, pod: PodInfo) -> ActivePlugins:
-        """Once a node is chosen, only the Pod's own spec makes a plugin relevant."""
+        """Return the Reserve, Permit and PreBind plugins for a Pod. At these points only its own spec decides which apply."""
         return self._active.get(pod.facts.features) or self._find_active(pod.facts.features)
 
     def acts_after(self, pod: PodInfo) -> bool:
@@ -199,7 +199,7 @@ class Framework:
         return row
 
     def _code(self, plugin: Plugin, state: Any, row: int) -> int:
-        """What a filter says of one row."""
+        """Return a filter's result code for one row."""
         kernel = plugin.filter_kernel(state) if plugin.filter_scope is Scope.ROW else None
         if kernel is not None:
             return kernel.at(row)
@@ -211,7 +211,7 @@ class Framework:
     # ---- after the choice ----------------------------------------------------------------------------------------------------
 
     def binding_hooks(self) -> BindingHooks:
-        """Return which of the steps after the choice need Python."""
+        """Return which steps of the binding cycle need Python."""
         reserves_gpus = any(type(plugin) is GpuDevices for plugin in self.reserve)
         has_plugins = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after)
         binders = {type(plugin) for plugin in self.bind} - {GpuDevices}
@@ -249,7 +249,7 @@ class Framework:
         return waits
 
     def run_pre_bind(self, pod: PodInfo, row: int) -> Generator[Any, Any, tuple[str, Rejection] | None] | None:
-        """The steps of all plugins that have any, one after the other; None when none has."""
+        """Return the PreBind steps of all plugins in sequence, or None if there are none."""
         work = [(plugin.name, steps) for plugin in self._after(pod).pre_bind if (steps := plugin.pre_bind(pod, row)) is not None]
         return _in_turn(work) if work else None
 
@@ -267,7 +267,7 @@ class Framework:
         return next((outcome for outcome in outcomes if outcome is not None), None)
 
     def run_post_bind(self, pod: PodInfo, row: int) -> None:
-        """Tell every plugin that the Pod is bound."""
+        """Run PostBind."""
         for plugin in self.post_bind:
             plugin.post_bind(pod, row)
 
@@ -281,7 +281,7 @@ class Framework:
 
 
 def _in_turn(work: list[tuple[str, Steps]]) -> Generator[Any, Any, tuple[str, Rejection] | None]:
-    """The steps of several plugins as one; ends at the first rejection."""
+    """Chain the steps of several plugins, stopping at the first rejection."""
     for name, steps in work:
         rejection = yield from steps
         if rejection is not None:

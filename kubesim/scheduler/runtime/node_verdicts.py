@@ -26,7 +26,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 BY_RULES = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may have changed any method
 RULES_MAX = 256
-CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than asking row by row
+CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than evaluating row by row
 # A verdict is one of these two, or CODES * (the index of the first filter that rejects the row) + its code.
 OPEN, NO_NODE, CODES = 0, -1, 256
 
@@ -120,7 +120,7 @@ class NodeVerdicts(Mask):
 
 
 class SharedVerdicts:
-    """The cache of one profile with these filters and weights of scores; at most ``RULES_MAX`` sets of rules, the oldest out first."""
+    """One profile's cache of ``NodeVerdicts``. It holds at most ``RULES_MAX`` entries, and evicts the oldest first."""
 
     def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int]) -> None:
         self._table = table

@@ -1,4 +1,4 @@
-"""The filter plugins of a profile, sorted by what their verdicts depend on."""
+"""The filter plugins of a profile, grouped by what their results depend on."""
 
 from collections.abc import Iterable
 
@@ -26,7 +26,7 @@ class Filters:
         gpu_devices: GpuDevices, if it is enabled.
         topology: PodTopologySpread and InterPodAffinity, by name.
         preempts: whether DefaultPreemption is enabled.
-        has_custom_post_filter: a failed attempt may have effects that the screen cannot predict.
+        has_custom_post_filter: a failed attempt may have effects that the backlog screen cannot predict.
     """
 
     def __init__(self, framework: Framework) -> None:
@@ -43,14 +43,14 @@ class Filters:
         self._local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
 
     def local(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:
-        """The other filters that rejected the Pod, if each reads only one node and its Pods; else None."""
+        """Return the plugins in ``rejected_by`` that have no attribute here, or None if one reads more than a node and its Pods."""
         names = [name for name in rejected_by if name not in self._followed]
         if any(name not in self._local or self._local[name].signature(pod) is UNSIGNABLE for name in names):
             return None
         return tuple(self._local[name] for name in names)
 
     def fitted(self, pod: PodInfo) -> Demand | None:
-        """What the Pod must find on a node; None without NodeResourcesFit."""
+        """Return the requests that NodeResourcesFit checks, or None if it is disabled."""
         return None if self.fit is None else self.fit.without_ignored(self.fit.table.demand(pod.facts))
 
 

@@ -42,7 +42,7 @@ class Recorder:
         self._reserved.clear()
 
     def save_object(self, resource: str, obj: Object) -> None:
-        """Record the current state of the object with this one's key."""
+        """Record the currently stored state of the object with the same key."""
         old = self._objects.get(resource, key_of(resource, obj))
         if old is None:
             self._log.record(self._objects.remove, resource, obj)
@@ -50,7 +50,7 @@ class Recorder:
             self._log.record(self._objects.set, resource, old)
 
     def save_pod(self, pod: PodInfo) -> None:
-        """Record the node, the nomination and the gang membership of the Pod with this one's uid."""
+        """Record the current node, nomination and gang membership of the Pod with the same uid."""
         if pod.facts.group:
             self._log.record(self._gangs.restore, pod, self._gangs.membership(pod))
         self._log.record(self._restore_nomination, pod.uid, self._nominator.nomination(pod.uid))
