@@ -80,7 +80,7 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
 
 
 def _read(path: str | None, workload: str) -> list[Any]:
-    """The usable cases. One that is not is an error if ``workload`` names it, and otherwise a warning."""
+    """Read the valid test cases. An invalid case is an error if ``workload`` names it, and otherwise a warning."""
     from kubesim.workload.scheduler_perf.cases import read_cases, shipped
 
     refused: dict[str, list[Any]] = {}
@@ -111,7 +111,7 @@ def _report(rows: list[Row], as_json: bool) -> None:
 
 
 def _in_process(case: Any, size: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
-    """The figures of one workload from a fresh process, whose memory is its own; empty, after a warning, if it cannot run."""
+    """Run one workload in a new process, to measure its memory alone. If it cannot run, warn and return an empty result."""
     name = f"{case.name}/{size.name}"
     options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None] + ["--cpu"] * is_cpu
     command = [sys.executable, "-m", "kubesim", "bench", "scheduling", "--json", *options, "--", name]
@@ -130,7 +130,7 @@ def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: 
     from kubesim.scheduler import SchedulerConfig
     from kubesim.workload.scheduler_perf.run import FEATURE_GATES, run
 
-    gc.disable()  # a collection goes through every object of the cluster and finds nothing
+    gc.disable()  # a garbage collection would scan the whole cluster and free nothing
     clock_ns = time.process_time_ns if is_cpu else time.perf_counter_ns
     try:
         outcome = run(case, size, clock_ns, seed=seed, scale=scale, config=SchedulerConfig(batch_max=batch))

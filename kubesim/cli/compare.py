@@ -129,7 +129,7 @@ def _node_sets(counts: Sequence[int], files: Sequence[str]) -> Choices:
 
 
 def _autoscaled(node_sets: Choices, names: Sequence[str], flags: dict[str, str]) -> Choices:
-    """The fixed sets of nodes, then each autoscaler with each file of pools. Without pools, it starts with the first set."""
+    """Return the fixed node sets, then each autoscaler with each pools file. Without pools, autoscalers start from the first set."""
     from kubesim.autoscaler.options import share_out
     from kubesim.workload.pools import holds_pools, read_pools
 

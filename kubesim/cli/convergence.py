@@ -1,6 +1,6 @@
-"""The default run of a command: until the cluster is idle, or only repeats attempts that fail.
+"""How long a command runs by default: until the cluster is idle, or until only failing retries remain.
 
-Stopping early is sound here and not in ``Cluster``, where a caller's webhook, controller or callback may end the failures at any time.
+Stopping early is safe here but not in ``Cluster``, where a user's webhook, controller or callback may end the failures at any time.
 """
 
 from collections.abc import Callable, Iterable

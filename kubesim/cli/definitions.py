@@ -1,4 +1,4 @@
-"""The command ``kubesim definitions``: the custom resources that a cluster offers, for clients that bring their own."""
+"""``kubesim definitions``: print the bundled CustomResourceDefinitions, to apply with kubectl."""
 
 import click
 

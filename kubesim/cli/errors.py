@@ -1,4 +1,4 @@
-"""What the command complains about: an exception per exit status."""
+"""The command line's exceptions, one for each exit status."""
 
 import click
 

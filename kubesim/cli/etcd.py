@@ -1,4 +1,4 @@
-"""``kubesim etcd``: an etcd member as a process, with etcd's flags. What cannot be is one sentence, and exit status 2."""
+"""``kubesim etcd``: run an etcd member as a process, with etcd's flags. Bad input prints one line and exits with status 2."""
 
 import json
 import sys
@@ -45,7 +45,7 @@ def _tls(prefix: str) -> Callable[[Command], Command]:
 
 
 def _identity(command: Command) -> Command:
-    """The flags that say which member of which cluster it is."""
+    """Add the flags that identify the member and its cluster."""
     for option in (
         _flag("initial-cluster-token", "Distinguishes clusters that reuse the same addresses."),
         _flag("initial-cluster", "The initial members, as comma-separated name=URL pairs."),
@@ -59,7 +59,7 @@ def _identity(command: Command) -> Command:
 
 @contextmanager
 def _told(what: str) -> Iterator[None]:
-    """Tell what cannot be in one sentence, and end with exit status 2."""
+    """Print bad flags, bad files and start-up errors as one line prefixed with ``what``, and exit with status 2."""
     from kubesim.etcd.snapshot_file import BadSnapshot
     from kubesim.server.etcd.process import CannotStart
 

@@ -1,4 +1,4 @@
-"""``kubesim explain POD``: why a Pod is where it is, or nowhere: reasons and points of every node, in a cluster made for it."""
+"""``kubesim explain POD``: build a cluster, and show each node's filter result and scores for a Pod."""
 
 import time
 from dataclasses import replace
@@ -59,7 +59,7 @@ def explain(
             return _explain_node(cluster.explain(pod), as_json, report)
         namespace, name = _find(cluster, pod)
         scaling = why_no_node(cluster.autoscaler, cluster.get("Pod", name, namespace))
-        with steady_collector():  # no scan of the whole cluster in the middle of an answer
+        with steady_collector():  # avoid a full garbage collection during the command
             started = time.perf_counter()
             found = cluster.explanation(name, namespace)
             answer = found.as_dict() if as_json else None
@@ -92,7 +92,7 @@ def _explain_node(answer: dict[str, Any], as_json: bool, report: str | None) -> 
 
 
 def _find(cluster: Any, text: str) -> tuple[str, str]:
-    """(namespace, name) of the Pod that is meant."""
+    """Resolve the POD argument to (namespace, name)."""
     namespace, slash, name = text.rpartition("/")
     pods = sorted(cluster.objects("pods"), key=lambda obj: "nodeName" in obj["spec"])
     keys = [(obj["metadata"]["namespace"], obj["metadata"]["name"]) for obj in pods]

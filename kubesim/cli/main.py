@@ -31,7 +31,7 @@ GROUPS = {
     "Ask about your own cluster": ("snapshot", "capacity", "drain", "outage", "plan"),
     "Test controllers and clients": ("explore", "envtest", "go", "serve", "etcd", "scenarios"),
 }
-# Each is the function of that name in the module of that name, or in the one that MODULES gives. It is imported when called or listed.
+# A subcommand NAME is the function NAME in the module NAME, unless MODULES names another. It is imported when called or listed.
 COMMANDS = (*chain(*GROUPS.values()), "definitions")
 MODULES = dict.fromkeys(("capacity", "drain", "outage", "plan"), "whatif")
 
@@ -115,7 +115,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except (click.Abort, KeyboardInterrupt):
         return _complain("interrupted", EXIT_INTERRUPTED)
     except BrokenPipeError:
-        # The reader of our output went away (``| head``): nothing to say, and nothing more to flush at exit.
+        # The pipe was closed (``| head``). Print no error, and do not flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_FAILED
     except PluginError as error:
@@ -126,10 +126,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def entry() -> NoReturn:
-    """Be the process ``kubesim``: run the command of the command line and end with its exit status.
+    """The entry point of ``kubesim``: run the command and exit with its status.
 
-    The end is immediate: everything is written and closed by then, and to free millions of objects one by one takes longer than a
-    fifth of the run.
+    It skips interpreter shutdown. All output is closed by then, and freeing millions of objects takes over a fifth of the run time.
     """
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # numpy's linear algebra is not used, and its threads would spin beside the run
     warnings.formatwarning = partial(_format_warning, warnings.formatwarning)
@@ -141,7 +140,7 @@ def entry() -> NoReturn:
 
 
 def _format_warning(default: Callable[..., str], message: object, category: type[Warning], file: str, *more: Any) -> str:
-    """A warning about a plugin's scores reads as the others do; any other keeps its place in the source."""
+    """Format a warning about a plugin's scores like kubesim's other warnings. Any other keeps Python's default format."""
     return f"kubesim: warning: {message}\n" if file.endswith("plugin_checks.py") else default(message, category, file, *more)
 
 

@@ -84,7 +84,7 @@ queue_options = option_group(
         help="Skip scheduling retries that are certain to fail, or make and report all of them.  [default: screened]",
     ),
 )
-# The scheduler of run, explain, replay, serve and the what-if commands.
+# Scheduler options of run, explain, replay, serve and the what-if commands.
 scheduler_options = option_group(
     cluster_option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments."),
     cluster_option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=PLUGIN_HELP),
@@ -97,7 +97,7 @@ autoscaler_options = option_group(
     cluster_option("--pools", metavar="FILE", help="The node pools that it can launch, with prices.  [default: like the nodes]"),
     cluster_option("--autoscaler-option", "autoscaler_options", multiple=True, metavar="FLAG=VALUE", help=AUTOSCALER_OPTION_HELP),
 )
-# What run, explain and replay share with all variants of compare.
+# Options of run, explain and replay that compare applies to all its variants.
 run_options = option_group(
     cluster_option("--zones", type=int, metavar="N", help="Spread the nodes that have no zone label over N zones."),
     cluster_option("--control-planes", type=int, metavar="N", help="Number of control plane nodes.  [default: 1]"),
@@ -110,7 +110,7 @@ run_options = option_group(
         help='Stop when the cluster is idle, or after a virtual time such as "90s" or "12h".  [default: converged]',
     ),
 )
-# A whole cluster: run, explain and replay.
+# All cluster options, for run, explain and replay.
 cluster_options = option_group(
     cluster_option("--nodes", type=node_count, metavar="N", help=NODES_HELP),
     cluster_option("--nodes-file", metavar="FILE", help=NODES_FILE_HELP),
@@ -170,7 +170,7 @@ def cluster_arguments() -> dict[str, Any]:
 
 
 def flag_values(flags: Sequence[str]) -> dict[str, str]:
-    """Return ``FLAG=VALUE`` texts as a mapping. As in Go, a flag alone means true, and a repeated list of labels grows."""
+    """Return ``FLAG=VALUE`` strings as a mapping. As in Go, a flag alone means true, and a repeated list of labels grows."""
     values: dict[str, str] = {}
     for name, equals, value in (flag.partition("=") for flag in flags):
         earlier = f"{values[name]}," if name in values and name.endswith("-label") else ""

@@ -1,4 +1,4 @@
-"""What a command says of its own work: a line of progress on a terminal (silence in a pipe), and its peak memory."""
+"""The progress line, shown only on a terminal, and the process's peak memory."""
 
 import resource
 import sys
@@ -42,7 +42,7 @@ class StatusLine:
 
 
 class Progress(StatusLine):
-    """The line for a run; the simulation calls ``update`` whenever it likes."""
+    """The progress line of a run. ``update`` may be called at any rate."""
 
     def __init__(self, cluster: Any) -> None:
         super().__init__()
@@ -51,7 +51,7 @@ class Progress(StatusLine):
         self._next = 0.0
 
     def update(self) -> None:
-        """Redraw the line if it is time to."""
+        """Redraw the line, unless it was redrawn recently."""
         if self._status is None:
             return
         now = time.perf_counter()
@@ -71,7 +71,7 @@ class Progress(StatusLine):
 
 
 class ReplayProgress(Progress):
-    """The line for the player of a trace."""
+    """The progress line of a trace replay."""
 
     def _text(self, seconds: float) -> str:
         player = self._cluster
@@ -81,7 +81,7 @@ class ReplayProgress(Progress):
 
 
 def peak_memory_bytes() -> int:
-    """The most memory that this process has had. Linux counts what its parent had before the start too, but not in /proc."""
+    """Return this process's peak memory. On Linux it comes from /proc, since getrusage includes the parent's usage."""
     with suppress(OSError, ValueError, IndexError):
         status = Path("/proc/self/status").read_text(encoding="ascii")
         return int(status.partition("VmHWM:")[2].split(maxsplit=1)[0]) * 1024

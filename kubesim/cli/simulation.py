@@ -73,7 +73,7 @@ class Simulation:
         return other
 
     def _advance(self, cluster: "Cluster") -> str:
-        """Returns why the cluster does not converge, or ""."""
+        """Run the cluster. Return why it does not converge, or ""."""
         from kubesim.cli.convergence import converge
         from kubesim.kernel.time import format_duration, parse_duration
         from kubesim.studies.contents import TIMEOUT
