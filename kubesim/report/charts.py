@@ -37,7 +37,7 @@ def thin(times: Any, values: Any) -> Line:
     times, values = np.asarray(times, float), np.asarray(values, float)
     lasts = np.diff(times, append=np.inf) >= min(BLIP_SECONDS, times[-1] / 100_000)
     grid = np.linspace(times[0], times[-1], BUCKETS + 1)
-    lasts[np.searchsorted(times, grid[1:], side="right") - 1] = True  # a busy stretch may be all blips
+    lasts[np.searchsorted(times, grid[1:], side="right") - 1] = True  # keep a point even if all are too brief
     times, values = times[lasts], values[lasts]
     keep = {0, len(times) - 1}
     edges = np.unique(np.searchsorted(times, grid)).tolist()

@@ -71,7 +71,7 @@ def _least_width(column: Sequence[Text], layout: str) -> int:
 
 
 def _widths(least: Sequence[int], most: Sequence[int], width: int) -> list[int]:
-    """Narrow the widest column that can give way, until all fit."""
+    """Return column widths that fit, by repeatedly narrowing the widest column that is above its minimum."""
     widths = [min(max(each, 1), width) for each in most]
     for _ in range(sum(widths) + GAP * (len(widths) - 1) - width):
         widest = max(range(len(widths)), key=lambda index: (widths[index] > least[index], widths[index]))
