@@ -28,7 +28,7 @@ class Steps(NamedTuple):
 
     @property
     def end_ns(self) -> int:
-        """The time at which the last row has lasted as long as the one before it."""
+        """The end of the series, assuming that the last row lasts as long as the one before it."""
         return 2 * self.times_ns[-1] - self.times_ns[-2:][0]
 
 

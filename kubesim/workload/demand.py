@@ -52,7 +52,7 @@ def read_demands(source: Any) -> dict[str, dict[str, Steps]]:
 
 
 def _as_table(source: Any) -> Any:
-    """Pairs, a mapping from time to value and a pandas Series become columns, and so does a DataFrame's index of times."""
+    """Convert pairs, a mapping from time to value, a pandas Series or a DataFrame with a time index into columns."""
     if hasattr(source, "columns") and hasattr(source, "reset_index"):
         return source if {*map(key, map(str, source.columns))} & {*TIME_COLUMNS} or len(source.columns) > 1 else source.reset_index()
     if isinstance(source, str | Path) or hasattr(source, "columns"):
@@ -130,7 +130,7 @@ def _refuse_midnight(grid: Grid, times_ns: Sequence[int], groups: Iterable[list[
 
 
 def _amounts(grid: Grid, column: int) -> list[float | None]:
-    """None for a gap, over which the value before it holds."""
+    """Parse a column of amounts. An empty cell gives None, which means that the previous value holds."""
     return [_amount(row) for row in cell_rows(grid, grid.header[column], grid.columns[column].texts())]
 
 

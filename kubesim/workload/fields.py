@@ -1,4 +1,4 @@
-"""Strict field checks of manifests and nodes files, worded for the person who edits the file."""
+"""Strict field validation of manifests and nodes files, with messages that help to fix the file."""
 
 from difflib import get_close_matches
 

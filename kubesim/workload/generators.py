@@ -1,8 +1,7 @@
-"""Make work: a given number of Pods as Deployments that fit on the nodes.
+"""Generate a given number of Pods as Deployments that fit on the nodes.
 
-Names are counted, images and requests are drawn from small fixed sets with a named stream, so a seed gives one workload.
-Requests are sized so that the sum of all Pods takes at most ``FILL`` of the nodes; more Pods than the nodes have room for
-(``status.allocatable.pods``) stay Pending, as they would anywhere.
+Names are numbered. Images and requests are drawn from small fixed sets with a named random stream, so a seed always gives the same
+workload. All requests together take at most ``FILL`` of the nodes. Pods beyond ``status.allocatable.pods`` stay Pending.
 """
 
 from collections.abc import Sequence
@@ -64,7 +63,7 @@ def deployment(name: str, replicas: int, image: str, requests: Object | None = N
 
 
 def _share(nodes: Sequence[Object], resource: str, pod_count: int) -> float:
-    """What one Pod may take of ``resource`` so that all of them take ``FILL`` of the nodes; infinite without nodes."""
+    """Return the per-Pod request at which all Pods together take ``FILL`` of the nodes' ``resource``; infinite without nodes."""
     if not nodes or not pod_count:
         return float("inf")
     amounts = [quantity.parse(str(_allocatable(node).get(resource, "0"))).nanos for node in nodes]
@@ -77,5 +76,5 @@ def _allocatable(node: Object) -> Object:
 
 
 def _ladder(steps: Sequence[int], limit: float) -> list[int]:
-    """The four highest steps up to ``limit``; the lowest step when even that is too much."""
+    """Return the four highest steps up to ``limit``, or the lowest step if all exceed it."""
     return ([step for step in steps if step <= limit] or [steps[0]])[-4:]

@@ -1,4 +1,4 @@
-"""What the name of an AWS instance type, such as ``m6g.xlarge``, tells about its nodes."""
+"""Derive node labels and sizes from the name of an AWS instance type, such as ``m6g.xlarge``."""
 
 import re
 from collections.abc import Mapping
@@ -10,16 +10,16 @@ MIB_PER_CPU = {"c": 2048, "m": 4096, "r": 8192}  # from the fifth generation on;
 
 
 def node_labels(name: str, zone: str) -> dict[str, str]:
-    """The labels that every node of this type has, whoever launched it; none for another kind of name."""
+    """Return the labels of every node of this type, whichever autoscaler launched it. Empty if the name is not an AWS type."""
     if not NAME.fullmatch(name):
         return {}
     return ({"kubernetes.io/arch": "arm64"} if GRAVITON.match(name) else {}) | ({EBS_ZONE: zone} if zone else {})
 
 
 def properties(name: str, capacity: Mapping[str, int]) -> dict[str, str]:
-    """Category, family, generation, size, cpu and memory, as Karpenter's labels give them; none for another kind of name.
+    """Return category, family, generation, size, cpu and memory as in Karpenter's labels. Empty if the name is not an AWS type.
 
-    The memory is the machine's, in MiB. A node reports less, so its capacity counts only where the name does not tell.
+    The memory is the machine's, in MiB. A node reports less, so ``capacity`` is used only if the name does not determine it.
     """
     match = NAME.fullmatch(name)
     if match is None:

@@ -1,7 +1,7 @@
-"""Turn manifests into objects with an address: source, document, line. Lists are unrolled, and every problem is one sentence.
+"""Parse manifests into objects with their location: source, document and line. Lists are flattened.
 
-Checks here need no cluster: a mapping, apiVersion, kind, a name. Whether the kind exists and its fields are right
-is the apiserver's business (``kubesim.cluster.apply``), which reports through the same ``Problem``.
+The checks here need no cluster: an object is a mapping with apiVersion, kind and name. The apiserver checks the kind and the fields later
+(``kubesim.cluster.apply``), and its errors use the same ``Problem``.
 """
 
 from collections.abc import Iterable
@@ -37,7 +37,7 @@ class Item:
 
     @property
     def label(self) -> str:
-        """``Deployment "web"``; empty while the object is not even that."""
+        """A label such as ``Deployment "web"``; empty if the object is too malformed to have one."""
         if not isinstance(self.object, dict):
             return ""
         kind, metadata = self.object.get("kind"), self.object.get("metadata")
@@ -57,7 +57,7 @@ class Item:
         return Problem(self.source, message, label=self.label)
 
     def with_object(self, obj: Object) -> "Item":
-        """Another object at the same place."""
+        """Return an item with another object and the same location."""
         return self if obj is self.object else Item(self.source, obj, self.document, self.prefix)
 
     def interned(self, intern: Interner) -> "Item":
@@ -84,7 +84,7 @@ def is_manifest(path: Path) -> bool:
 
 
 def sources(path: str | Path) -> list[Path]:
-    """The files that ``path`` means: itself, or the manifests of a directory by name; ManifestError where there is none."""
+    """Return the file ``path``, or a directory's manifests sorted by name. Raises ManifestError if there are none."""
     place = Path(path)
     if not place.exists():
         raise refusal(str(path), NO_FILE)
@@ -108,13 +108,13 @@ def parse(text: str, source: str = INLINE) -> Manifest:
 
 
 def from_documents(documents: list[Document], source: str) -> Manifest:
-    """A manifest of parsed documents; the same checks."""
+    """Build a manifest from parsed documents, with the checks of ``parse``."""
     warnings = tuple(Problem(source, warning, each.number) for each in documents for warning in each.warnings)
     return Manifest(source, unrolled(Item(source, each.value, each) for each in documents), warnings)
 
 
 def from_objects(objects: Iterable[Any], source: str = "<objects>", intern: Interner | None = None) -> Manifest:
-    """A manifest of copies of dicts or client models; the same checks."""
+    """Build a manifest from copies of dicts or client models, with the checks of ``parse``."""
     intern = intern or Interner()
     return Manifest(source, unrolled(Item(source, obj).interned(intern) for obj in objects))
 
@@ -140,7 +140,7 @@ def unrolled(given: Iterable[Item]) -> tuple[Item, ...]:
 
 
 def _is_list(obj: Object) -> bool:
-    """A custom kind may end in "List" too, but has no ``items``."""
+    """Whether an object is a List. A custom kind may end in "List" too, but has no ``items``."""
     return obj["kind"].endswith("List") and "items" in obj and isinstance(obj["items"], list | None)
 
 
@@ -164,7 +164,7 @@ def unroll(item: Item, items: list[Item], problems: list[Problem]) -> None:
 
 
 def _typed(child: Object, parent: Object) -> Object:
-    """A child of a typed list (``ConfigMapList``) may leave out what its list says."""
+    """Fill in the apiVersion and kind that an item of a typed list, such as ``ConfigMapList``, may omit."""
     kind = parent["kind"].removesuffix("List")
     if not kind or ("kind" in child and "apiVersion" in child):
         return child
@@ -172,7 +172,7 @@ def _typed(child: Object, parent: Object) -> Object:
 
 
 def _shape(item: Item) -> list[Problem]:
-    """What keeps the value from being an object at all."""
+    """Check that the value is a mapping with apiVersion, kind and name, and report what is missing."""
     value: Any = item.object
     if not isinstance(value, dict):
         return [item.problem("", f"the value is {shown(value)}; expected a mapping with apiVersion, kind and metadata")]

@@ -26,7 +26,7 @@ OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "spec", "status", "
 
 
 def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
-    """Return the Node objects that ``nodes`` means. Raises ValueError with the place of the problem."""
+    """Return the Node objects that ``nodes`` describes. Raises ValueError with the location of the problem."""
     if hasattr(nodes, "columns") or is_trace(nodes):
         return read_node_csv(nodes, warn)
     nodes = nodes.tolist() if hasattr(nodes, "dtype") else nodes

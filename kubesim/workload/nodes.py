@@ -20,7 +20,7 @@ from kubesim.workload.manifests import Item, shown, unrolled
 
 HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 ZONES_MAX = 1000
-# What belongs to one machine, and is left out when a Node is the template of others.
+# Specific to one machine, and so dropped when a Node is used as a template.
 OWN_FIELDS = {
     "metadata.labels": (HOSTNAME,),
     "spec": ("podCIDR", "podCIDRs", "providerID"),
@@ -33,9 +33,9 @@ CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": 
 
 
 def from_count(count: int, template: Mapping[str, Any] | None = None, prefix: str = "node-", first: int = 1) -> list[Object]:
-    """``count`` nodes like ``template`` (a Node object without a name), named ``node-1`` onwards with equally many digits.
+    """Return ``count`` nodes like ``template`` (a Node without a name), named ``node-1`` onwards with zero-padded numbers.
 
-    They share their status, so that what it says is worked out once for all of them: it is to be replaced, not written into.
+    They share one status object, so that it is parsed only once. Replace it; never modify it in place.
     """
     if isinstance(count, bool) or not isinstance(count, int) or not 0 <= count <= NODES_MAX:
         raise ValueError(f"the number of nodes is {count}; expected a number from 0 to {NODES_MAX}")
@@ -48,7 +48,7 @@ def from_count(count: int, template: Mapping[str, Any] | None = None, prefix: st
 
 
 def from_template(template: Mapping[str, Any], name: str) -> Object:
-    """One node called ``name``; ``CAPACITY`` fills in what the template leaves out, the labels every node has are added."""
+    """Return one node called ``name``, with the standard labels. ``CAPACITY`` fills in what the template omits."""
     return _named(template, _status(template), name)
 
 

@@ -92,7 +92,7 @@ def unfilled(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
 
 
 def holds_pools(source: Any) -> bool:
-    """Whether a value of ``nodes`` is what ``read_pools`` takes, and no other form of nodes."""
+    """Whether a ``nodes`` argument describes node pools, as ``read_pools`` takes them."""
     if isinstance(source, str | Path) and Path(source).suffix.lower() in (".yaml", ".yml", ".json"):
         with suppress(ValueError):
             source = files.load_document(source).value
@@ -144,7 +144,7 @@ def read_pools(source: PoolSource) -> list[Pool]:
 
 
 def check_pools(value: Any, name: str, document: files.Document | None) -> list[Pool]:
-    """The same from the content of the source ``name``."""
+    """Like ``read_pools``, for the parsed content of the source ``name``."""
     value = Interner()(value)
     entries, at = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
     if not isinstance(entries, list) or not 0 < len(entries) <= POOLS_MAX:

@@ -1,4 +1,4 @@
-"""Collect the objects of files, folders, kustomizations, charts, texts and dicts into one manifest."""
+"""Collect the objects of files, folders, kustomizations, charts, strings and dicts into one manifest."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
@@ -23,7 +23,7 @@ def load(*sources: Any, render: Render, recursive: bool = False, intern: Interne
     """Read sources into one manifest, in their order.
 
     Args:
-        sources: Paths, YAML or JSON texts, dicts, client models, manifests, or iterables of these.
+        sources: Paths, YAML or JSON strings, dicts, client models, manifests, or iterables of these.
         render: Runs ``kubectl kustomize`` and ``helm template``.
         recursive: Also read the subfolders of a folder.
         intern: Copies the objects.
@@ -81,7 +81,7 @@ def _with_kind(model: Any) -> Any:
 
 
 class _Reader:
-    """Reads paths and texts, and notes what it skips."""
+    """Reads paths and strings, and notes what it skips."""
 
     def __init__(self, render: Render, recursive: bool) -> None:
         self._render = render
@@ -172,7 +172,7 @@ class _Reader:
 
 
 def _argument(path: Path) -> str:
-    """A path that no program takes for a flag or a repository."""
+    """Format a path so that kubectl and helm cannot mistake it for a flag or a repository."""
     return str(path) if path.is_absolute() else f"./{path}"
 
 
@@ -181,7 +181,7 @@ def _fields(path: Path) -> dict[str, Any]:
 
 
 def _is_kustomization(path: Path) -> bool:
-    """Flux has a resource of the same kind, often in a file of the same name."""
+    """Whether a file is a kustomize Kustomization. Flux has a resource of the same kind, often with the same file name."""
     return "fluxcd.io" not in str(_fields(path).get("apiVersion"))
 
 

@@ -174,7 +174,7 @@ class _Reader(Checker):
             return None
 
     def _beside(self, name: str) -> Path:
-        """Paths start at the file's folder; in upstream's older layout (config/performance-config.yaml), at the folder above."""
+        """Resolve a path relative to the file's folder, or to its parent in upstream's older layout (config/performance-config.yaml)."""
         folder = self._path.parent
         return next((path for path in (folder / name, folder / ".." / name) if path.is_file()), folder / name)
 

@@ -56,7 +56,7 @@ class Collector:
         self._time(engine, "place_run", lambda run, count: run[:count])
 
     def _time(self, engine: object, method: str, pods_of: Callable[[Any, Any], Any]) -> None:
-        """Wrap a method of this engine, so that a scheduler that is not measured pays nothing."""
+        """Wrap a method of this engine instance with a timer, so that unmeasured schedulers have no overhead."""
         untimed = getattr(engine, method)
 
         def timed(argument: Any, **options: Any) -> Any:

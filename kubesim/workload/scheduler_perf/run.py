@@ -43,7 +43,7 @@ def run(
         case: its operations.
         workload: their parameters.
         clock_ns: the clock to measure with.
-        seed: of the draws among equal nodes.
+        seed: breaks ties among nodes with equal scores.
         scale: multiplies every count that a parameter gives, and every count of nodes and Pods; at least 1 is left of each.
         config: of the scheduler. If the case names a configuration file, only ``batch_max`` and ``backlog`` are taken from here.
 
@@ -108,7 +108,7 @@ class _Run:
         return self._outcome
 
     def _unrolled(self, given: Object) -> Iterator[Object]:
-        """The operation with the workload's parameters; of createPodSets, a createPods for each namespace."""
+        """Substitute the workload's parameters into an operation. createPodSets expands to one createPods per namespace."""
         params = self._workload.params
         found = given | {
             name.removesuffix("Param"): params[item.removeprefix("$")] for name, item in given.items() if name.endswith("Param")
@@ -130,7 +130,7 @@ class _Run:
         return max(1, round(count * self._scale)) if count else 0
 
     def _verify(self) -> None:
-        """The work must be what the workload expects, and no node may hold more than it has."""
+        """Check that the results are what the workload expects, and that no node is overcommitted."""
         outcome = self._outcome
         expected = {name: self._scaled(count) for name, count in self._workload.expect.items()} or {"scheduled": outcome.pod_count}
         for name, found in (("scheduled", outcome.scheduled_count), ("unschedulable", outcome.unschedulable_count)):
@@ -246,7 +246,7 @@ class _Run:
                 testbed.sleep((index % BURST_PODS + 1) * POD_INTERVAL_NS)
 
     def _await(self, uids: Collection[str]) -> bool:
-        """Wait until these Pods are scheduled; whether they are. If not, that is a problem unless the workload expects it."""
+        """Wait until these Pods are scheduled, and return whether they are. Record a problem if they unexpectedly are not."""
         self._testbed.wait(lambda pod: pod["metadata"]["uid"] in uids)
         left = [pod for uid, pod in self._testbed.pending.items() if uid in uids]
         if left and not self._workload.expect:

@@ -138,7 +138,7 @@ class Testbed:
         self.kernel.run_due(self.kernel.now_ns + duration_ns)
 
     def wait(self, is_awaited: Callable[[Object], bool]) -> None:
-        """Run until no pending Pod is awaited, nothing more can happen, or upstream's timeout has passed."""
+        """Run until no pending Pod matches ``is_awaited``, the simulation is idle, or upstream's timeout has passed."""
         deadline_ns = self.kernel.now_ns + TIMEOUT_NS
         self.sleep()
         while any(map(is_awaited, self.pending.values())) and not self.kernel.quiet and self.kernel.now_ns < deadline_ns:
