@@ -2,6 +2,7 @@
 
 A decision comes after all other events of its instant. It releases one unit at a time and lets the scheduler place it, within the same
 instant, before it looks at the next. Pods that end during a decision are counted in the next one.
+After a warm start, the first decision has only the jobs that were running, so that no order and no caller can put others before them.
 
 Dimension key: Q waiting jobs.
 """
@@ -55,6 +56,7 @@ cdef class Dispatcher:
     cdef Quota quota
     cdef Timeline timeline         # or None
     cdef list ended                # Pods that have ended since the last decision, and ~unit for a unit that has to start again
+    cdef list deferred             # jobs that wait for the first decision after a warm start to end; then None
     cdef bint is_due               # something has happened since the last decision began
     cdef bint is_deciding, is_step_set, nodes_change, has_one_row
     cdef int64_t alarm_ns          # the last one that was set
@@ -75,6 +77,7 @@ cdef class Dispatcher:
         self.walk = strategy if isinstance(strategy, Walk) else None
         self.timeline = None if self.walk is None else self.walk.timeline
         self.ended = []
+        self.deferred = [] if player.trace.done_ns_J.any() else None
         self.alarm_ns = self.released = self.stuck_ns = -1
         self.step_call, self.alarm_call = self._step, self._alarm
         player.gate = self._arrived
@@ -99,6 +102,10 @@ cdef class Dispatcher:
     def _arrived(self, Py_ssize_t job):
         cdef Py_ssize_t unit, first = self.jobs.first_pod_J[job]
         cdef Need need
+        if self.deferred is not None and not self.jobs.done_ns_J[job]:
+            self.deferred.append(job)
+            self.wake(0)
+            return
         if self.quota is not None and not self.quota.is_possible(job):
             return
         for unit in range(first, first + (1 if self.jobs.gang_J[job] else self.jobs.size_J[job])):
@@ -213,13 +220,20 @@ cdef class Dispatcher:
         self.is_due = False
         self.count_ends()
         if not self.jobs.queued_count:
+            self.admit_deferred()
             return False
         self.strategy.begin(self.now_ns())
-        if self.pauses and self.has_choice():
+        if self.pauses and self.deferred is None and self.has_choice():
             self.is_paused = self.kernel.stop_requested = True
             return False
         self.is_deciding = True
         return True
+
+    cdef int admit_deferred(self) except -1:
+        deferred, self.deferred = self.deferred, None
+        for job in deferred or ():
+            self._arrived(job)
+        return 0
 
     cdef int release(self, Py_ssize_t unit, limit_N) except -1:
         self.set_state(unit, SUBMITTED)
@@ -241,7 +255,8 @@ cdef class Dispatcher:
 
     cdef int finish(self) except -1:
         self.is_deciding = False
-        if self.walk is not None and self.walk.is_chosen_only:
+        if self.deferred is not None or (self.walk is not None and self.walk.is_chosen_only):
+            self.admit_deferred()
             self.is_due = True
         if self.is_due:
             return self.step_now()

@@ -18,6 +18,7 @@ cdef enum:  # the state of a unit
 @cython.final
 cdef class Jobs:
     cdef const int64_t[::1] first_pod_J, size_J, job_P, priority_J
+    cdef const int64_t[::1] done_ns_J      # how long it had run at a warm start
     cdef const int64_t[::1] work_ns_J      # how long it runs, up to its time limit
     cdef const int64_t[::1] estimate_ns_J  # how long backfilling expects it to run; at least 1
     cdef const uint8_t[::1] gang_J

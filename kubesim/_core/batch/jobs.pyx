@@ -24,6 +24,7 @@ cdef class Jobs:
         self.job_P = np.ascontiguousarray(trace.job_P, np.int64)
         self.gang_J = np.ascontiguousarray(trace.gang_J, np.uint8)
         self.priority_J = priority_J
+        self.done_ns_J = np.array(trace.done_ns_J, np.int64)
         self.work_ns_J = work_ns_J
         self.estimate_ns_J = estimate_ns_J
         self.ends_J = ends_J.view(np.uint8)
@@ -94,7 +95,7 @@ cdef class Jobs:
         return mean_seconds(self, jobs_Q, now_ns, False)
 
     def elapsed(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
-        """The seconds of work that each job has done."""
+        """The seconds of work that each job has done, also before a warm start."""
         return mean_seconds(self, jobs_Q, now_ns, True)
 
     def running(self, const int64_t[::1] jobs_Q not None):
@@ -121,6 +122,6 @@ cdef mean_seconds(Jobs jobs, const int64_t[::1] jobs_Q, int64_t now_ns, bint is_
         count = 1 if jobs.gang_J[job] else jobs.size_J[job]
         total_ns = 0
         for unit in range(jobs.first_pod_J[job], jobs.first_pod_J[job] + count):
-            total_ns += jobs.progress_ns(unit, now_ns) if is_progress else jobs.remaining_ns(unit, now_ns)
+            total_ns += jobs.done_ns_J[job] + jobs.progress_ns(unit, now_ns) if is_progress else jobs.remaining_ns(unit, now_ns)
         out_Q[place] = total_ns / count / 1e9 if is_progress or jobs.work_ns_J[job] != ENDLESS else INFINITY
     return seconds_Q

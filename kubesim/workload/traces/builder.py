@@ -46,7 +46,8 @@ def build(frame: Frame, reading: Reading, selection: Selection, with_share_resou
         "row_J": np.arange(len(frame)) if frame.origins is None else frame.origins,
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
-    times = Times(arrival_J, _recorded_waits(frame, written_J, selection.warm_start), duration_J, _time_limits(frame))
+    wait_J = _recorded_waits(frame, written_J, selection.warm_start)
+    times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), np.zeros(len(frame), np.int64))
     work = _work(frame, amounts["cpu"], amounts.get(GPU, 0) * WHOLE + share_J, size_J, duration_J)
     kept = select(selection, times, size_J, work, origin_ns, frame.source)
     if (count := int(size_J[kept.jobs].sum())) > PODS_MAX:

@@ -32,6 +32,7 @@ class Times(NamedTuple):
     recorded_wait_ns_J: Ints
     duration_ns_J: Ints
     time_limit_ns_J: Ints
+    done_ns_J: Ints
 
 
 class Kept(NamedTuple):
@@ -92,4 +93,5 @@ def _from(times: Times, from_ns: int) -> tuple[Times, Ints]:
     done_K = np.maximum(late_K - times.recorded_wait_ns_J, 0)
     duration_K, limit_K = (np.where(each == NEVER, NEVER, each - done_K) for each in (times.duration_ns_J, times.time_limit_ns_J))
     wait_K = np.maximum(times.recorded_wait_ns_J - late_K, 0)
-    return Times(times.arrival_ns_J, wait_K, duration_K, limit_K), np.where(duration_K == NEVER, 0, done_K)
+    left = Times(times.arrival_ns_J, wait_K, duration_K, limit_K, times.done_ns_J + done_K)
+    return left, np.where(duration_K == NEVER, 0, done_K)

@@ -77,6 +77,7 @@ class Trace:
     owner_J: Any
     line_J: Any
     recorded_wait_ns_J: Any  # in the real cluster; 0 if it is not known
+    done_ns_J: Any  # how long it had run at a warm start; its duration is the rest
     row_J: Any  # in ``others``
     others: Frame | None  # the columns of the file that say nothing about the Pods
     read: Tally | None  # all that the file holds; None if there was none
@@ -231,6 +232,7 @@ class Trace:
         changes["gone_ns_P"] = None if self.gone_ns_P is None or duration_ns is not None else self.gone_ns_P[pods]
         if arrival_ns is not None:
             changes["arrival_ns_J"] = np.asarray(arrival_ns, np.int64)
+            changes["done_ns_J"] = np.zeros(len(jobs), np.int64)
         if names is not None:
             changes["name_J"] = np.array(names, object)
         if duration_ns is not None:
@@ -334,7 +336,7 @@ def memory_text(amount_bytes: int) -> str:
 def _defaults(job_count: int) -> dict[str, Any]:
     zero_J = np.broadcast_to(np.int64(0), job_count)
     absent = dict.fromkeys(("objects", "gone_ns_P", "others", "read"))
-    return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "row_J": zero_J}
+    return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "done_ns_J": zero_J, "row_J": zero_J}
 
 
 def _restarting(template: Template, policy: str) -> Template:

@@ -92,6 +92,44 @@ def test_a_warm_start_has_the_running_jobs_first_and_then_the_waiting_ones(repla
     assert (again, again.accounting) == (results, results.accounting)
 
 
+WARM = {"window": "50..", "warm_start": True}
+RECORDED = [  # at 50 s the first runs, and the second waits
+    {"arrival": 0, "start": 0, "end": 100, "cpu": 8},
+    {"arrival": 10, "start": 100, "end": 120, "cpu": 8},
+    {"arrival": 55, "start": 120, "end": 150, "cpu": 8},
+]
+
+
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+@pytest.mark.parametrize("queue", ["sjf", lambda job: job.duration, kubesim.BatchQueue(rank=lambda jobs, _: jobs.remaining, backfill=True)])
+def test_no_order_puts_a_job_before_those_that_ran_at_a_warm_start(queue, mode):
+    assert kubesim.replay(RECORDED, 1, queue=queue, mode=mode, **WARM).jobs["started"] == [0, 50, 70]
+
+
+def test_a_job_that_ran_at_a_warm_start_is_not_offered():
+    stepped = kubesim.SteppedReplay(RECORDED, 1, decisions="job", **WARM)
+    assert stepped.reset().jobs.index.tolist() == [1, 2]
+
+
+def test_a_job_that_ran_at_a_warm_start_pays_for_its_suspension():
+    jobs = kubesim.replay(RECORDED, 1, queue=kubesim.BatchQueue(rank="srtf", suspend=True, resume_cost="3s"), **WARM).jobs
+    assert (jobs["ended"], jobs["suspensions"]) == ([103, 20, 50], [1, 0, 0])
+
+
+def test_the_time_run_before_a_warm_start_counts_as_attained_service():
+    assert kubesim.replay(RECORDED, 1, queue="las", **WARM).jobs["ended"] == [100, 50, 35]
+
+
+def test_jobs_start_although_no_job_of_a_warm_start_fits():
+    rows = [{**RECORDED[0], "cpu": 9}, *RECORDED[1:]]
+    assert kubesim.replay(rows, 1, queue="fifo", **WARM).jobs["started"] == [None, 0, 20]
+
+
+def test_sacct_output_without_a_header_is_told_so(replayed):
+    with pytest.raises(ValueError, match=r":1: this row has a timestamp; expected a header first .*--noheader"):
+        replayed(f"1|4|{START}", f"2|4|{START}")
+
+
 def test_overcommitted_nodes_take_more():
     results = kubesim.replay([{**JOB, "cpu": 3}] * 2, [{"cpu": 4, "memory": "8Gi"}], overcommit={"cpu": 1.5}, queue="fifo")
     assert (results.jobs["started"], results.nodes["cpu"], results.nodes["memory"]) == ([0, 0], [6], [8 * 2**30])

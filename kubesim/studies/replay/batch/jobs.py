@@ -184,7 +184,7 @@ class QueuedJobs:
 
     @property
     def elapsed(self) -> Floats:
-        """How long it has run so far, without the cost of resuming. For independent Pods, their mean."""
+        """How long it has run so far, also before a warm start, without the cost of resuming. For independent Pods, their mean."""
         return self._columns.states.elapsed(self.index, self._now_ns)
 
     @property

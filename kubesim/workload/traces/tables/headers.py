@@ -19,6 +19,7 @@ Columns = Mapping[str, Column | None]  # by header; None is a column to skip wit
 MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
 _EXTENDED = re.compile(r"\S+\.\S+/\S+")
+_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _AMOUNT = "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size)"
 _DEMANDS = {
     "gpu": r"v?gpus?|accelerators?|cards",
@@ -123,6 +124,9 @@ def _match(header: Sequence[str], layout: Layout, taken: set[int], given: set[st
 def _require(found: Mapping[str, Any], layout: Layout, grid: Grid, place: str) -> None:
     for group in layout.required:
         if found.keys().isdisjoint(group):
+            if any(_TIMESTAMP.search(title) for title in grid.header):
+                hint = ", or columns by position, such as --column arrival=4" * layout.can_map
+                raise ValueError(f"{place}: this row has a timestamp; expected a header first (for sacct, leave out --noheader){hint}")
             names = ", ".join(_titles(layout.columns, group) or _titles(layout.fallbacks, group) or group[:1])
             hint = f". If this is no known format, name the column: --column {group[0]}=HEADER (columns= in Python)" * layout.can_map
             raise ValueError(f"{place}: column {group[0]!r} is missing from {', '.join(grid.header)!r:.200}; expected one of {names}{hint}")
