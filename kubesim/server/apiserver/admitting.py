@@ -1,6 +1,6 @@
-"""What is asked of the server and not stored, as policies and webhooks hear of it: connections, tokens and reviews.
+"""Dynamic admission for requests that store nothing: connections (exec, attach), tokens and reviews.
 
-The options in the URL of a connection are an object to them, which they can change.
+Webhooks and policies see a connection's query options as an object, and may mutate it.
 
 Upstream: apiserver/pkg/endpoints/handlers (rest.go: ConnectResource, create.go), pkg/apis/core/v1 (the options and their defaults).
 """
@@ -20,15 +20,15 @@ from kubesim.server.apiserver.watching import is_true
 from kubesim.types import Object
 
 CONNECTIONS = ("exec", "attach", "portforward", "proxy")
-STREAMS = {"stdin": False, "stdout": True, "stderr": True, "tty": False}  # and whether they are meant when nothing is said
+STREAMS = {"stdin": False, "stdout": True, "stderr": True, "tty": False}  # stream -> default
 
 
 def operation_of(server: ApiServer, call: Call, operation: str, body: Object) -> Operation:
-    """An operation on the resource of a call, with its body."""
+    """The admission operation for a call's resource and body."""
     assert call.route is not None
     target, route = call.target, call.route
     resource = server.registry.by_name.get(route.resource)
-    if resource is None:  # a review, which is no stored kind
+    if resource is None:  # a review, which is not stored
         schema = SCHEMAS.get((route.api_version, route.kind), "")
         resource = Resource(Kind(route.group, route.version, route.kind, route.plural, namespaced=route.namespaced, schema=schema), "")
     known = {"userInfo": call.user.info, "warnings": call.warnings, "dryRun": call.is_dry}
@@ -38,12 +38,12 @@ def operation_of(server: ApiServer, call: Call, operation: str, body: Object) ->
 
 
 def settled(server: ApiServer, call: Call, questions: Generator[Any, Any, Any]) -> Any:
-    """Ask what a generator asks, once in the life of a call. Raises ApiError, Suspended."""
+    """Run an admission generator to completion, at most once per call. Raises ApiError, Suspended."""
     return call.once(server.go_on, questions, None)
 
 
 def admitted(server: ApiServer, call: Call, operation: str, body: Object) -> Object:
-    """The body after everybody who is configured has been asked. Raises ApiError, Suspended."""
+    """The body after all configured webhooks and policies have admitted it. Raises ApiError, Suspended."""
     if not server.dynamic.is_on:
         return body
     asked = operation_of(server, call, operation, body)
@@ -57,12 +57,12 @@ def admitted(server: ApiServer, call: Call, operation: str, body: Object) -> Obj
 
 
 def connected(server: ApiServer, call: Call) -> Object:
-    """The options of a connection that may be made. Raises ApiError, Suspended."""
+    """Admit a connection and return its options. Raises ApiError, Suspended."""
     return admitted(server, call, CONNECT, options_of(call))
 
 
 def options_of(call: Call) -> Object:
-    """The options in the URL of a connection, as Go writes them."""
+    """A connection's query options as an object, serialized as in Go."""
     target, query = call.target, parse_qs(call.uri.partition("?")[2], keep_blank_values=True)
     if target.subresource == "proxy":
         rest = "/".join(target.parts[3:])

@@ -1,4 +1,4 @@
-"""What a request is answered with, before it is written to a connection."""
+"""HTTP responses, before they are written to a connection."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -7,7 +7,7 @@ TEXT = "text/plain; charset=utf-8"
 
 
 class Answer(NamedTuple):
-    """A whole answer. ``headers`` are beside Content-Type and Content-Length."""
+    """A complete response. ``headers`` excludes Content-Type and Content-Length."""
 
     status: int
     body: bytes
@@ -16,7 +16,7 @@ class Answer(NamedTuple):
 
 
 class Broken:
-    """No answer: the connection breaks. ``abort`` is None where there is no connection to break."""
+    """A dropped connection instead of a response. ``abort`` is None if there is no connection to drop."""
 
     def __init__(self, abort: Callable[[], object] | None) -> None:
         self._abort = abort
@@ -28,5 +28,5 @@ class Broken:
 
 
 def text(body: str, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Answer:
-    """A plain text."""
+    """A plain text response."""
     return Answer(status, body.encode(), TEXT, headers)

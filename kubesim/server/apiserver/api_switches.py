@@ -1,4 +1,4 @@
-"""Which entries of ``--feature-gates`` and ``--runtime-config`` a server cannot follow. It always has the defaults of its version."""
+"""Warnings for the ``--feature-gates`` and ``--runtime-config`` entries that have no effect. The server always uses its defaults."""
 
 from collections.abc import Iterator
 
@@ -20,13 +20,13 @@ def switches(text: str) -> dict[str, bool]:
 
 
 def gate_warnings(text: str) -> Iterator[str]:
-    """A sentence for each feature gate."""
+    """A warning for each feature gate."""
     for name, is_on in switches(text).items():
         yield f"--feature-gates {name}={str(is_on).lower()} has no effect; kubesim has the default gates of Kubernetes v1.36"
 
 
 def runtime_warnings(text: str) -> Iterator[str]:
-    """A sentence for each API that is to be on and is not served, or the reverse."""
+    """A warning for each API that is enabled but not served, or disabled but served."""
     wanted = switches(text)
     served = _served() if wanted else set()
     for name, is_on in wanted.items():

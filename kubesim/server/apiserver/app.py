@@ -1,4 +1,4 @@
-"""The ASGI application: authenticate, impersonate, authorize, find the handler, answer in the form that was asked for.
+"""The ASGI application: authentication, impersonation, authorization, routing and content negotiation.
 
 Upstream: apiserver/pkg/server/config.go (DefaultBuildHandlerChain) and endpoints/installer.go.
 """
@@ -54,8 +54,8 @@ Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 STREAMED = tuple(f"{each};stream=watch" for each in (media.JSON, media.PROTOBUF))
 READS = ("GET", "HEAD")
-TOO_LARGE_SECONDS = 3.0  # how long a version that does not exist yet is waited for
-DEPRECATED = {  # kinds whose every use is answered with a warning
+TOO_LARGE_SECONDS = 3.0  # how long a read waits for a future resourceVersion
+DEPRECATED = {  # every request for these kinds gets a Warning header
     ("", "v1", "componentstatuses"): "v1 ComponentStatus is deprecated in v1.19+",
     ("", "v1", "endpoints"): "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
 }
@@ -82,12 +82,12 @@ class App:
         self.streams: dict[Stream, Call] = {}
         self.feeds: set[asyncio.Task[None]] = set()  # each ends when its client goes away; cancelled, when the server stops
         self.journal: Journal | None = None
-        self.remote: Remote | None = None  # of a store that is elsewhere
+        self.remote: Remote | None = None  # set when using an external etcd
         self.faults: Faults | None = None
         self.on_response: Callable[[Attempt, ApiError | None], object] = lambda attempt, error: None  # only while faults are armed
         self.control: Control | None = None
         self.audit: Audit | None = None
-        self.startup_warnings: list[str] = []  # for the first request of a resource
+        self.startup_warnings: list[str] = []  # sent with the first resource request
         self.deletion_gap_seconds = 0.0  # see Stream.gap_seconds
         self.is_stopping = False
         self.is_handling = False  # a request that can wait for a webhook without blocking the loop
@@ -138,7 +138,7 @@ class App:
                 self.requests.add(call, status, time.perf_counter() - call.start)
 
     async def _once_durable(self, journal: Journal, call: Call, outcome: Answer | Feed | Broken) -> Answer | Feed | Broken:
-        """Hold a response until all that it may show is on disk. A refusal can show a write too."""
+        """Delay a response until all writes that it could reveal are on disk. Error responses can reveal writes too."""
         try:
             if call.method not in READS and call.path.startswith(CONTROL_PREFIX):
                 await journal.durable()
@@ -165,7 +165,7 @@ class App:
             self.audit.complete(call, call.audit or self.audit.received(call), status, body)
 
     async def _handled(self, call: Call) -> Answer | Stream | Feed:
-        """Handle a call, again from its beginning after every answer of a webhook or of an etcd elsewhere. Raises ApiError."""
+        """Handle a call, restarting it after each response from a webhook or an external etcd. Raises ApiError."""
         services = self.server.api_services
         if services.backends:
             backend = services.backend_at(call.path.removeprefix("/openapi/v3"))
@@ -180,7 +180,7 @@ class App:
         return await self._settled(self.handle, call)
 
     async def _settled(self, function: Callable[[Call], T], call: Call) -> T:
-        """Call a function with a call, again from its beginning after every answer that it has to wait for. Raises ApiError."""
+        """Run a function on a call, restarting it after each response that it had to wait for. Raises ApiError."""
         while True:
             self.is_handling = True
             try:
@@ -224,14 +224,14 @@ class App:
             if not message.get("more_body"):
                 return parts[0] if len(parts) == 1 else b"".join(parts)
 
-    # -- the chain --
+    # -- handler chain --
 
     async def _handle(self, call: Call) -> Answer | Stream | Feed:
-        """Answer a call; one about a version that does not exist yet waits for it. Raises ApiError."""
+        """Handle a call. A read of a future resourceVersion waits for it. Raises ApiError."""
         try:
             return await self._handled(call)
         except ApiError as error:
-            # Nothing else that is 504 may be done again: a write whose outcome nobody knows may have happened.
+            # Do not retry any other 504: a write that timed out may have been committed.
             if error.code != 504 or call.method not in READS or not error.details.get("causes"):
                 raise
         await asyncio.sleep(TOO_LARGE_SECONDS)
@@ -240,7 +240,7 @@ class App:
         return await self._handled(call)
 
     async def _handle_with_faults(self, call: Call, scope: Scope) -> Answer | Stream | Feed | Broken:
-        """Answer a call on a server with faults: what hits it happens first. Raises ApiError."""
+        """Apply any matching faults to a call, then handle it. Raises ApiError."""
         assert self.faults is not None
         self.admit(call)
         attempt = attempt_of(call)
@@ -263,14 +263,14 @@ class App:
         return Broken(scope.get("kubesim.abort")) if hit.breaks_after else outcome
 
     async def _pass(self, delay_ns: int) -> None:
-        """Wait until so much of the cluster's time has passed."""
+        """Sleep for a duration on the cluster's clock."""
         passed = asyncio.Event()
         self.server.kernel.after(delay_ns, passed.set)
         self.wake()
         await passed.wait()
 
     def admit(self, call: Call) -> None:
-        """Find out who calls and whether they may. Raises ApiError."""
+        """Authenticate and authorize a call. Raises ApiError."""
         call.user = call.authenticated = self.authenticator.authenticate(call.headers.get("authorization", ""), call.certificate, call.warn)
         self._impersonate(call)
         if self.audit is not None and call.audit is None:
@@ -278,7 +278,7 @@ class App:
         self._authorize(call)
 
     def handle(self, call: Call) -> Answer | Stream | Feed:
-        """Answer a call whose body has been read. Raises ApiError."""
+        """Handle a call whose body has been read. Raises ApiError."""
         self.admit(call)
         target = call.target
         if not target.is_resource:
@@ -318,7 +318,7 @@ class App:
         return self.operations.execute(call)
 
     def _nothing_at(self, call: Call) -> Answer:
-        """404: a Status below what is served, a plain page elsewhere."""
+        """404: a Status under a served API group, plain text for other paths."""
         parts = call.path.strip("/").split("/")
         if parts[0] == "api" or (parts[0] == "apis" and len(parts) > 1 and self.routes.has_group(parts[1])):
             raise no_such_resource()
@@ -332,7 +332,7 @@ class App:
         call.user = wanted
 
     def authorize_impersonation(self, call: Call, wanted: User) -> None:
-        """Raise 403 unless the user may act as another."""
+        """Raise 403 unless the user may impersonate the requested identity."""
         asked = [Attributes("impersonate", resource="users", name=wanted.name)]
         if wanted.name.startswith("system:serviceaccount:") and wanted.name.count(":") == 3:
             _, _, namespace, name = wanted.name.split(":")
@@ -379,10 +379,10 @@ class App:
         head = f'{resource} "{asked.name}" is forbidden' if asked.name else f"{resource} is forbidden"
         return ApiError(403, "Forbidden", f"{head}: {message}", details)
 
-    # -- answers --
+    # -- responses --
 
     def refusal(self, call: Call, error: ApiError) -> Answer:
-        """An error as an answer, in the client's encoding."""
+        """The response for an error, in the client's encoding."""
         form = media.negotiate(call.headers.get("accept", "")) or media.DEFAULT
         status = error.status
         token = getattr(error, "continue_token", "")
@@ -396,7 +396,7 @@ class App:
 
     @property
     def is_telling(self) -> bool:
-        """Whether a watch has events that its client has not been sent yet."""
+        """Whether any watch has unsent events."""
         return any(stream.is_ready for stream in self.streams)
 
     def failing_checks(self) -> dict[str, str]:
@@ -407,7 +407,7 @@ class App:
         return failing
 
     def metrics(self) -> str:
-        """The metrics as Prometheus reads them."""
+        """The metrics in Prometheus text format."""
         return metrics_text(self.server, self.requests, Counter(map(subject_of, self.streams.values())), VERSION)
 
     async def _send(self, call: Call, answer: Answer, send: Send) -> None:
@@ -421,7 +421,7 @@ class App:
         await send({"type": "http.response.body", "body": b"" if call.method == "HEAD" else answer.body})
 
     async def _feed(self, call: Call, feed: Feed, receive: Receive, send: Send) -> None:
-        """Send what comes until it is over, the client is gone or the server stops; one that breaks off has no proper end."""
+        """Stream a response until it ends, the client disconnects or the server stops. A failed stream is left unterminated."""
         headers = [(name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in feed.headers]
         if feed.content_type:
             headers.append((b"content-type", feed.content_type.encode()))
@@ -443,7 +443,7 @@ class App:
             sending.cancel()
 
     async def _socket(self, call: Call, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve exec and attach; what is refused is refused before the upgrade, with a Status."""
+        """Serve exec and attach. Rejections are sent as a Status before the upgrade."""
         await receive()
         protocol = next((each for each in PROTOCOLS if each in scope["subprotocols"]), "")
         backend = self.server.api_services.backend_at(call.path)
@@ -475,7 +475,7 @@ class App:
         self._audit_answer(call, 101)
 
     def _connected(self, call: Call, is_translated: bool) -> dict[str, Any]:
-        """The options of a connection to a container that may be made. Raises ApiError, Suspended."""
+        """Admit a connection to a container and return its options. Raises ApiError, Suspended."""
         self.admit(call)
         if call.target.subresource not in CONNECTIONS:
             raise no_forwarding()
@@ -552,7 +552,7 @@ class App:
             gone.cancel()
 
     def _is_redefined(self, call: Call) -> bool:
-        """Whether a watch converts by a definition that has changed since. It ends, as upstream, and the client resumes it."""
+        """Whether the CRD that a watch converts with has changed. As in upstream, the watch then ends and the client resumes."""
         route = call.route
         if route is None or route.view is None or "definition" not in route.row:
             return False
@@ -564,7 +564,7 @@ class App:
         stream.wake()
 
     def stop(self) -> None:
-        """End all streams; what is asked from now on is still answered."""
+        """End all streams. Later requests are still served."""
         self.is_stopping = True
         for stream in list(self.streams):
             stream.wake()

@@ -1,4 +1,4 @@
-"""The audit log: a line of JSON for each stage of each request that the policy wants to know of.
+"""The audit log: one JSON line for each stage of each request that the audit policy selects.
 
 Levels, stages, rules and events are those of audit.k8s.io/v1. As upstream, nothing is logged without a policy. Events are written in the
 order they happen, each with one write, so that a killed server leaves whole lines.
@@ -34,7 +34,7 @@ LINE_BYTES_MAX = 1 << 20  # of a body in an event; a longer one is left out
 
 
 class Rule(NamedTuple):
-    """A rule; an empty part fits everything."""
+    """An audit policy rule. An empty field matches everything."""
 
     level: str
     users: Sequence[str]
@@ -48,13 +48,13 @@ class Rule(NamedTuple):
 
 
 class Policy(NamedTuple):
-    """Rules in order; the first that fits counts."""
+    """An audit policy. The first matching rule applies."""
 
     rules: Sequence[Rule]
 
 
 class Record(NamedTuple):
-    """What is known of a request under way."""
+    """The audit state of a request in flight."""
 
     level: str
     omitted_stages: frozenset[str]
@@ -99,7 +99,7 @@ def _rule(rule: Object, policy: Object) -> Rule:
 
 
 def fits(rule: Rule, call: Call) -> bool:
-    """Whether a rule is about a request."""
+    """Whether a rule matches a request."""
     target, user = call.target, call.authenticated
     if rule.users and user.name not in rule.users:
         return False
@@ -148,7 +148,7 @@ class Audit:
             self._file.close()
 
     def received(self, call: Call) -> Record:
-        """Begin with a request whose sender is known."""
+        """Start auditing an authenticated request (stage RequestReceived)."""
         rule = next((rule for rule in self._policy.rules if fits(rule, call)), None)
         if rule is None or rule.level == NONE:
             return Record(NONE, frozenset(), False, {})
@@ -174,12 +174,12 @@ class Audit:
         return record
 
     def started(self, call: Call, record: Record) -> None:
-        """An answer that goes on has begun."""
+        """Log the start of a long-running response (stage ResponseStarted)."""
         if record.level != NONE:
             self._write(record, STARTED, {**record.event, "responseStatus": {"metadata": {}, "code": 200}, **_decided(call)})
 
     def complete(self, call: Call, record: Record, status: int, body: bytes = b"", stage: str = COMPLETE) -> None:
-        """An answer is complete."""
+        """Log the end of a response (stage ResponseComplete)."""
         if record.level == NONE:
             return
         event = dict(record.event)
@@ -226,7 +226,7 @@ def _json(body: bytes) -> Any:
 
 
 def _shown(value: Any, record: Record) -> Any:
-    """A body as it is logged, without its managers if the policy says so."""
+    """A body as it is logged, without managedFields if the policy omits them."""
     if not record.omits_managed_fields or not isinstance(value, dict):
         return value
     if isinstance(value.get("items"), list):

@@ -1,5 +1,7 @@
-"""What a served cluster has from the start beside what every cluster has: roles and bindings, two ConfigMaps of the server's own, flow
-schemas and priority levels, APIServices, the range of Service addresses and the server's own endpoints.
+"""The additional objects that a served cluster starts with.
+
+These are the default RBAC policy, the apiserver's two ConfigMaps, FlowSchemas and priority levels, APIServices, the ServiceCIDR and the
+endpoints of the ``kubernetes`` Service.
 
 Upstream: pkg/controlplane/controller/{clusterauthenticationtrust,legacytokentracking,defaultservicecidr,kubernetesservice},
 pkg/controlplane/reconcilers, plugin/pkg/auth/authorizer/rbac/bootstrappolicy.
@@ -34,7 +36,7 @@ HEADERS = {
 
 
 def config_map_requests(client_authority: str, proxy_authority: str, today: str) -> Iterator[Request]:
-    """The creates of the two ConfigMaps: whom aggregated APIs are to trust, and since when tokens in Secrets are looked at."""
+    """Create requests for the ConfigMaps of extension apiserver authentication and legacy token tracking."""
     authorities = {"client-ca-file": client_authority, "requestheader-client-ca-file": proxy_authority}
     trust: dict[str, Any] = {name: authority for name, authority in authorities.items() if authority}
     trust |= {name: orjson.dumps(value).decode() for name, value in HEADERS.items()}
@@ -49,7 +51,7 @@ def config_map_requests(client_authority: str, proxy_authority: str, today: str)
 
 
 def network_requests(service_cidr: str, address: str, port: int) -> Iterator[Request]:
-    """The range of Service addresses, and the endpoints behind the Service of the server itself."""
+    """Create requests for the ServiceCIDR and the endpoints of the ``kubernetes`` Service."""
     spec = {"cidrs": [service_cidr]}
     cidr = {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"}, "spec": spec}
     yield Request("create", "servicecidrs.networking.k8s.io", "", "kubernetes", cidr, user=USER)
@@ -73,7 +75,7 @@ def network_requests(service_cidr: str, address: str, port: int) -> Iterator[Req
 
 
 def is_missing(server: ApiServer, request: Request) -> bool:
-    """Whether a request has anything to do: what is there stays as it is, and so does a status that says something."""
+    """Whether a bootstrap request is needed: the object is absent, or the request patches a status that has no conditions."""
     found = server.peek(request.resource, request.namespace, request.name)
     return found is None or (request.verb == "patch" and not (found.get("status") or {}).get("conditions"))
 
@@ -105,7 +107,7 @@ def keep_service(server: ApiServer, service_cidr: str, address: str, port: int) 
 def bootstrap_requests(
     now: str, client_authority: str, proxy_authority: str, service_cidr: str, address: str, port: int
 ) -> Iterator[Request]:
-    """Everything, in the order in which it is created."""
+    """All bootstrap requests, in creation order."""
     yield from policy_requests()
     yield from config_map_requests(client_authority, proxy_authority, now[:10])
     yield from flow_control_requests(USER, now)

@@ -1,4 +1,4 @@
-"""One request on its way through the server: what came, who sent it, what it means, what is to be told besides the answer."""
+"""The state of one HTTP request: its input, user, target and response warnings."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -13,7 +13,7 @@ from kubesim.types import Object
 
 
 class Call:
-    """A request. ``headers`` have names in lower case; of a name that comes twice the mapping holds the first."""
+    """A request. Header names are lower case, and the first of repeated headers wins."""
 
     __slots__ = (
         "_outcomes", "_position", "audit", "authenticated", "body", "certificate", "client", "decision", "decoded", "form", "header_list",
@@ -36,14 +36,14 @@ class Call:
         self._position = 0
         self.certificate = certificate
         self.body = b""
-        self.decoded: Object | None = None  # the object in the body with the empty lists and maps that are left out of it
-        self.read_at = 0  # a fault: the revision that is read; 0 for the present
+        self.decoded: Object | None = None  # the request body with its empty lists and maps intact
+        self.read_at = 0  # the revision of an injected stale read; 0 for the latest
         self.user: User = NOBODY
-        self.authenticated: User = NOBODY  # who sent it, when ``user`` is whom it acts as
-        self.start = 0.0  # when it came, by a clock of the process
-        self.client = ""  # the address that it came from
+        self.authenticated: User = NOBODY  # the real sender, when ``user`` is impersonated
+        self.start = 0.0  # arrival time on the process clock
+        self.client = ""  # the client's address
         self.uri = f"{path}?{query}" if query else path
-        self.decision: tuple[bool, str] | None = None  # of the authorizer: whether it may, and why
+        self.decision: tuple[bool, str] | None = None  # the authorizer's decision and reason
         self.audit: Any = None  # the record of the audit log
         self.warnings: list[str] = []
         self.form: Form = DEFAULT
@@ -51,13 +51,13 @@ class Call:
         self.target: Target = parse_target(method, path, self.is_watch, name_in_fields(self.query.get("fieldSelector", "")))
 
     def keep(self, decoded: Object) -> None:
-        """Remember the object in the body as it was decoded."""
+        """Record the decoded request body."""
         self.decoded = decoded
 
     def once(self, function: Callable[..., Any], *arguments: Any) -> Any:
-        """Call a function that must not be called again when the call is handled anew after a webhook's answer; raises what it raised.
+        """Run a function at most once per request, replaying its result or ApiError afterwards.
 
-        A call that has to wait is handled from its beginning once more: what was done until then is remembered in order.
+        A request that waits for a webhook is handled again from the start, so results are recorded in call order.
         """
         if self._position == len(self._outcomes):
             try:
@@ -71,12 +71,12 @@ class Call:
         return outcome
 
     def again(self, outcome: Any) -> None:
-        """Begin anew; ``outcome`` is that of the function that could not be finished."""
+        """Restart handling. ``outcome`` is the result of the function that was suspended."""
         self._outcomes.append(outcome)
         self._position = 0
 
     def forget(self) -> None:
-        """Begin anew, and do everything again."""
+        """Restart handling and discard all recorded results."""
         self._outcomes.clear()
         self._position = 0
 
@@ -91,7 +91,7 @@ class Call:
         return bool(self.query.get("dryRun"))
 
     def warn(self, message: str) -> None:
-        """Add a Warning header; one text once."""
+        """Add a Warning header, ignoring duplicates."""
         if message not in self.warnings:
             self.warnings.append(message)
 

@@ -1,4 +1,4 @@
-"""What a tester does to a served cluster over HTTP, below ``/kubesim/``: move its clock, and add faults to its API.
+"""The test control endpoints under ``/kubesim/``: advance the clock and inject faults.
 
 =======================  ====================================================================================================
 ``GET /kubesim/time``    ``{"now": ..., "time": "stepped"}``
@@ -8,7 +8,7 @@
 ``DELETE /kubesim/faults``, ``/kubesim/faults/NUMBER``  take them back
 =======================  ====================================================================================================
 
-Who may: whom RBAC lets use these paths, so the administrator. Requests to them meet no faults.
+RBAC must allow these paths, so by default only the administrator can use them. Faults do not apply to them.
 """
 
 from collections.abc import Callable
@@ -42,7 +42,7 @@ def condition(server: ApiServer, text: str) -> Callable[[], bool]:
 
 
 class Control:
-    """Answers the paths below ``/kubesim/``."""
+    """Serves the paths under ``/kubesim/``."""
 
     def __init__(self, server: ApiServer, driver: Driver, faults: ServedFaults) -> None:
         self._server = server
@@ -51,7 +51,7 @@ class Control:
         self.add_faults, self.clear_faults = faults.add, faults.clear
 
     async def answer(self, call: Call) -> Answer:
-        """The answer. Raises ApiError."""
+        """Handle a control request. Raises ApiError."""
         path = call.path.removeprefix(PREFIX).strip("/")
         try:
             if path == "advance" and call.method == "POST":

@@ -1,4 +1,4 @@
-"""HTTP requests as ``kubesim.faults`` sees them. The names imported from there were released at this place."""
+"""Describe HTTP requests for ``kubesim.faults``. The names imported from there are re-exported for compatibility."""
 
 from kubesim.faults.api import KINDS, Fault
 from kubesim.faults.interceptor import Attempt, Faults, WatchFaults, too_old

@@ -1,4 +1,4 @@
-"""A watch whose events can be dropped, held back, or answered by its end: what the interceptor decides, done to a stream."""
+"""Apply the fault interceptor's decisions to a watch: drop events, delay them, or end the stream."""
 
 from collections.abc import Callable
 
@@ -10,11 +10,11 @@ from kubesim.kernel.loop import Kernel
 
 
 class Cut(Exception):
-    """The stream ends here, without a word."""
+    """End the stream without an error event."""
 
 
 class FaultyWatch:
-    """Stands in front of a watch. What is held back keeps its place: nothing overtakes it."""
+    """Wraps a watch. Event order is kept, so a delayed event also delays all later ones."""
 
     def __init__(self, watch: Watch, faults: WatchFaults, kernel: Kernel, on_ready: Callable[[], object]) -> None:
         self._watch = watch
@@ -26,14 +26,14 @@ class FaultyWatch:
         self.is_held = False
 
     def take(self) -> list[WatchEvent]:
-        """The events that get through. Raises ApiError 410 and Cut when a fault ends the watch, once all before it are taken."""
+        """The deliverable events. If a fault ends the watch, raises ApiError 410 or Cut after the earlier events are taken."""
         if self._end is not None:
             raise self._end
         events = self._watch.take()
         if self.is_held:
             self._held += events
             return []
-        passed, events, self._held = self._held[:1], self._held + events, []  # the first was held back, and has had its fault
+        passed, events, self._held = self._held[:1], self._held + events, []  # the first event was already delayed: do not fault it again
         for position in range(len(passed), len(events)):
             event = events[position]
             fault = self._faults(event.obj["metadata"])
@@ -56,5 +56,5 @@ class FaultyWatch:
         self._on_ready()
 
     def cancel(self) -> None:
-        """Watch no longer."""
+        """Stop the watch."""
         self._watch.cancel()

@@ -14,7 +14,7 @@ from kubesim.server.apiserver.storage.journal import BadJournal, Journal
 
 
 class CannotStart(Exception):
-    """Why there will be no server; the message is one sentence for the user."""
+    """The server cannot start. The message is one sentence for the user."""
 
 
 @contextlib.contextmanager

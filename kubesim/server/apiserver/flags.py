@@ -15,11 +15,12 @@ from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 COMPONENTS = ("apiserver", "controller-manager", "scheduler", "kubelet")
 OFF_BY_DEFAULT = ("service-lb-controller",)  # a cluster without a cloud has none
 SCHEDULER_OPTIONS = ("scheduler_config", "scheduler_plugins", "tie_break", "backlog", "extender_transport", "scheduler_door")
-CLUSTER_OPTIONS = ("nodes", "watch_latency", "model", "kubelet", "proxy_mode", *SCHEDULER_OPTIONS)  # those that a server can follow
+# The Cluster options that a server supports.
+CLUSTER_OPTIONS = ("nodes", "watch_latency", "model", "kubelet", "proxy_mode", *SCHEDULER_OPTIONS)
 TIME_SCALE_MAX = 1_000_000
 TIMES = ("real", "stepped")
 AUTHORIZATION_MODES = ("RBAC", "AlwaysAllow", "Node", "AlwaysDeny")
-# Upstream's, whether they do something here or not. Upstream: pkg/kubeapiserver/options/plugins.go.
+# All upstream admission plugins, implemented or not. Upstream: pkg/kubeapiserver/options/plugins.go.
 ADMISSION_PLUGINS = """
     AlwaysAdmit AlwaysDeny AlwaysPullImages CertificateApproval CertificateSigning CertificateSubjectRestriction ClusterTrustBundleAttest
     DefaultIngressClass DefaultStorageClass DefaultTolerationSeconds DenyServiceExternalIPs EventRateLimit ExtendedResourceToleration
@@ -80,7 +81,7 @@ class Flags:
     feature_gates: str = ""
     runtime_config: str = ""
     v: int = 0
-    unsupported: tuple[str, ...] = ()  # flags of kube-apiserver that its stand-in was given
+    unsupported: tuple[str, ...] = ()  # unsupported kube-apiserver flags that were passed
     for_envtest: bool = False
 
     def check(self) -> None:
@@ -108,7 +109,7 @@ class Flags:
             raise BadFlags(f"--authorization-mode has {unknown[0]!r}; expected one of {', '.join(AUTHORIZATION_MODES)}")
 
     def warnings(self, has_manifests: bool = False) -> Iterator[str]:
-        """A sentence for each valid flag that has no effect in this combination."""
+        """A warning for each valid flag that has no effect in this combination."""
         default, running = Flags(), self.chosen_components()
         for name, needs, is_met in (
             ("time_scale", "--time real", self.time == "real"),
@@ -235,13 +236,13 @@ class Flags:
         return frozenset(_names(self.disable_admission_plugins))
 
     def allows_privileged(self) -> bool:
-        """Whether privileged containers are allowed: as said, else for a whole cluster, as distributions set it. Raises BadFlags."""
+        """Whether privileged containers are allowed. The default is true for a full cluster, as in distributions. Raises BadFlags."""
         if self.allow_privileged not in ("", "true", "false"):
             raise BadFlags(f"--allow-privileged is {self.allow_privileged!r}; expected true or false")
         return self.allow_privileged == "true" or (not self.allow_privileged and "kubelet" in self.chosen_components())
 
     def chosen_controllers(self) -> Callable[[str], bool]:
-        """Whether a controller runs: named, or all that run by default by ``*``, but not when named with a minus in front."""
+        """Whether a controller runs: ``name`` enables it, ``-name`` disables it, and ``*`` enables the default ones."""
         names = _names(self.controllers)
         return lambda name: f"-{name}" not in names and (name in names or ("*" in names and name not in OFF_BY_DEFAULT))
 

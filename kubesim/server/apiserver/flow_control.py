@@ -1,7 +1,6 @@
-"""The priority levels and flow schemas that every server has: mandatory and suggested ones, as data.
+"""The mandatory and suggested PriorityLevelConfigurations and FlowSchemas.
 
-Nothing is queued by them here; clients list and describe them. Upstream: apiserver/pkg/apis/flowcontrol/bootstrap/default.go, and
-util/flowcontrol/apf_controller.go for their status.
+Clients can read them, but they do not throttle requests.
 """
 
 from collections.abc import Iterator
@@ -86,7 +85,7 @@ FLOW_SCHEMAS: tuple[Row, ...] = (
 
 
 def flow_control_requests(user: str, now: str) -> Iterator[Request]:
-    """The creates of the levels and the schemas, then what the controller of the schemas says of each: its level is there."""
+    """Create requests for the priority levels and FlowSchemas, then status patches that mark each schema as not dangling."""
     for name in ("exempt", *LIMITED_LEVELS):
         level = _object("PriorityLevelConfiguration", name, _exempt() if name == "exempt" else _limited(*LIMITED_LEVELS[name]))
         yield Request("create", LEVELS, "", name, level, options=MANAGER, user=user)

@@ -1,7 +1,7 @@
-"""Health: /healthz, /livez and /readyz with upstream's checks by name, each of them also at a path of its own.
+"""/healthz, /livez and /readyz with upstream's named checks, each also served at its own path.
 
-The checks are upstream's list (pkg/controlplane, apiserver/pkg/server/healthz). What they stand for is done before this server listens,
-or is not a thing here; the ones with a meaning of their own are ``etcd``, ``shutdown`` and ``ping``.
+The list of checks is upstream's (pkg/controlplane, apiserver/pkg/server/healthz). Only ``etcd``, ``shutdown`` and ``ping`` are meaningful.
+The others cover work that is finished before this server listens, or that it does not have.
 """
 
 from kubesim.server.apiserver.answers import Answer, text
@@ -26,7 +26,7 @@ CHECKS = {
     "livez": ("ping", "log", "etcd", *_HOOKS, *_END),
     "readyz": ("ping", "log", "informer-sync", *_HOOKS, *_END, "shutdown"),
 }
-LISTED = {  # what / names beside the three
+LISTED = {  # further health paths that / lists
     "healthz": (*CHECKS["healthz"], "loopback-serving-certificate"),
     "livez": (*CHECKS["livez"], "loopback-serving-certificate"),
     "readyz": CHECKS["readyz"],
@@ -35,7 +35,7 @@ UNLISTED = {"readyz": ("etcd", "etcd-readiness")}  # the recorded v1.36 server d
 
 
 def answer(path: str, query: dict[str, str], failing: dict[str, str]) -> Answer | None:
-    """The answer at a health path, or None when it is none. ``failing`` has the reason of each check that fails."""
+    """The response for a health path, or None for any other path. ``failing`` holds the reason of each failing check."""
     prefix, _, check = path.strip("/").partition("/")
     checks = CHECKS.get(prefix)
     if checks is None:

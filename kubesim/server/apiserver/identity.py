@@ -1,7 +1,6 @@
-"""The Lease by which a server says that it lives, in kube-system: renewed every ten seconds as long as it runs.
+"""The apiserver's identity Lease in kube-system, renewed every ten seconds.
 
-It also moves the version of an idle cluster on. Upstream: start-kube-apiserver-identity-lease-controller in
-pkg/controlplane/apiserver/server.go.
+The renewals also advance the resourceVersion of an idle cluster.
 """
 
 import base64
@@ -28,7 +27,7 @@ class IdentityLease:
         self._holder = f"{self.name}_{server.uid_stream.uuid()}"
 
     def renew(self) -> None:
-        """Write the Lease and come again in ten seconds."""
+        """Write the Lease and schedule the next renewal in ten seconds."""
         self._server.kernel.after(RENEW_NS, self.renew, priority=PRIORITY_STANDING)
         old = self._server.peek(RESOURCE, NAMESPACE, self.name)
         now = format_micro_time(self._server.kernel.now_ns)
@@ -42,5 +41,5 @@ class IdentityLease:
             self._send(Request("update", RESOURCE, NAMESPACE, self.name, {**old, "spec": spec}, user=self._user))
 
     def _send(self, request: Request) -> None:
-        # The namespace may have been taken away, or an admission policy forbids it: the next round tries again.
+        # The namespace may be deleted, or an admission policy may deny the write. The next renewal retries.
         self._server.submit(request, lambda outcome: None)

@@ -19,7 +19,7 @@ TICK_SECONDS = 0.1
 
 
 class Listener(uvicorn.Server):
-    """uvicorn's server; the first signal ends the streams, so that it can wait for the rest."""
+    """uvicorn's server. The first signal ends all streams, so that graceful shutdown waits only for ordinary requests."""
 
     def __init__(self, app: App, context: ssl.SSLContext, takes_signals: bool) -> None:
         config = configuration(app, backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX)
@@ -36,13 +36,13 @@ class Listener(uvicorn.Server):
         super().handle_exit(sig, frame)
 
     def end(self) -> None:
-        """Stop at once, without waiting for clients; from the loop's own thread."""
+        """Stop immediately, without waiting for clients. Call from the event loop's thread."""
         self._app.stop()
         self.should_exit = self.force_exit = True
         self._is_told.set()
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        """Close what is open: with time for clients to take their answers, or at once."""
+        """Close all connections, gracefully or immediately."""
         if not self.force_exit:
             await super().shutdown(sockets)
             return
@@ -53,7 +53,7 @@ class Listener(uvicorn.Server):
         await asyncio.sleep(0)
 
     async def main_loop(self) -> None:
-        """Tick as uvicorn does, and notice at once when it is told to end."""
+        """uvicorn's main loop, but woken immediately by a stop request."""
         counter = 0
         while not await self.on_tick(counter):
             counter = (counter + 1) % 864_000
@@ -63,7 +63,7 @@ class Listener(uvicorn.Server):
 
     @contextlib.contextmanager
     def capture_signals(self) -> Any:
-        """Take the two signals that end a process, and do not raise them again afterwards: the stop is complete by then."""
+        """Handle the two termination signals. Unlike uvicorn, do not re-raise them, because shutdown is complete by then."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM) if self._takes_signals else ():
             loop.add_signal_handler(number, self.handle_exit, number, None)

@@ -1,6 +1,6 @@
-"""/metrics: upstream's main series by their names and labels, as Prometheus reads them.
+"""/metrics: kube-apiserver's main series, with upstream's names and labels, in Prometheus text format.
 
-Requests are counted when they are answered, watches when they end. Upstream: apiserver/pkg/endpoints/metrics, storage/etcd3/metrics.
+Requests are counted when they complete, and watches when they end.
 """
 
 import resource
@@ -19,16 +19,16 @@ SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0
 PENDING_MAX = 64
 VERBS = {"create": "POST", "update": "PUT"}
 APPLY = "application/apply-patch"
-Subject = tuple[str, ...]  # what a request was about: a value for each of NAMES
+Subject = tuple[str, ...]  # a value for each label in NAMES
 NAMES = ("version", "group", "resource", "subresource", "scope", "verb", "component")
 
 
 class Requests:
-    """Counts of answered requests, and how long they took."""
+    """Counts and durations of completed requests."""
 
     def __init__(self) -> None:
         self.answered_count = 0
-        self._pending: list[tuple[Subject, int, float]] = []  # a series is costly to create, and few servers of tests are scraped
+        self._pending: list[tuple[Subject, int, float]] = []  # recorded lazily: series are costly, and test servers are rarely scraped
         self.registry = registry = CollectorRegistry()
         names = (*NAMES, "dry_run")
         self._counts = Counter("apiserver_request_total", "Counter of apiserver requests.", (*names, "code"), registry=registry)
@@ -51,12 +51,12 @@ class Requests:
 
 
 def subject_of(call: Call) -> Subject:
-    """What a request is about, in upstream's labels."""
+    """The metric label values of a request."""
     target, route = call.target, call.route
     verb = VERBS.get(target.verb) or target.verb.upper()
     if verb == "PATCH" and call.headers.get("content-type", "").startswith(APPLY):
         verb = "APPLY"
-    if route is None:  # a page, or nothing: such paths are without end, and no labels
+    if route is None:  # non-resource or unknown paths are unbounded, so they are not used as labels
         return ("", "", "", "", "", verb, "apiserver")
     scope = "resource" if target.name or target.verb == "create" else "namespace" if target.namespace else "cluster"
     return (route.version, route.group, route.plural, target.subresource, scope, verb, "apiserver")

@@ -1,4 +1,4 @@
-"""The verbs over HTTP: a call becomes a ``Request``, what comes back becomes an answer.
+"""The REST handlers: translate an HTTP call to a ``Request``, and its result to a response.
 
 Upstream: apiserver/pkg/endpoints/handlers/{create,get,update,patch,delete}.go. What the verbs mean is ``kubesim.apiserver``; here are
 status codes, options from queries and bodies, and the forms of answers.
@@ -39,7 +39,7 @@ class Operations:
     def __init__(self, server: ApiServer, encoder: Encoder, authorizer: Rbac | AlwaysAllow) -> None:
         self.server = server
         self.encoder = encoder
-        self.components: Collection[str] = ()  # what runs beside the server
+        self.components: Collection[str] = ()  # the control plane components that run with this server
         self.writes = WriteAuthorizer(authorizer)
 
     def resource_of(self, call: Call) -> tuple[Resource, View | None]:
@@ -51,7 +51,7 @@ class Operations:
         return self.server.registry.resource(view.resource if view else call.route.resource), view
 
     def execute(self, call: Call) -> Answer:
-        """Execute a call and return its answer. Raises ApiError."""
+        """Execute a call and return its response. Raises ApiError."""
         target = call.target
         verb = target.verb if not target.subresource else _subresource_verb(call.method)
         if verb == "get":
@@ -109,7 +109,7 @@ class Operations:
         return Answer(200, self.encoder.any(representations.partial_answer(stored, kind, form, True), form.media), form.media)
 
     def _plain_list(self, call: Call, answer: Object, kind: Kind) -> Answer:
-        if kind.is_custom:  # whose items keep their types
+        if kind.is_custom:  # custom resource list items keep apiVersion and kind
             answer = {**answer, "metadata": {"continue": "", **answer["metadata"]}}
         else:
             items = [{key: value for key, value in item.items() if key not in ("kind", "apiVersion")} for item in answer["items"]]
@@ -117,7 +117,7 @@ class Operations:
         return Answer(200, self.encoder.any(answer, call.form.media), call.form.media)
 
     def component_statuses(self, call: Call) -> Answer:
-        """The components of old: what runs beside the server. Raises ApiError 404."""
+        """Serve the deprecated componentstatuses resource. Raises ApiError 404."""
         found = [component_status(name, self.components) for name in COMPONENT_PORTS]
         form = call.form
         if call.target.name:
@@ -158,7 +158,7 @@ class Operations:
         return self.answer_object(call, resource.kind, obj, view, 201)
 
     def _bind(self, call: Call) -> Answer:
-        """Bind a Pod by the collection of old: the body names the Pod."""
+        """Bind a Pod through the legacy bindings resource. The body names the Pod."""
         body, options = bodies.decode_part(call, "v1", "Binding"), self._write_options(call, "create")
         name = (body.get("metadata") or {}).get("name") or ""
         request = Request("create", "pods", call.target.namespace, name, body, "binding", options, call.user.name)
@@ -261,13 +261,13 @@ class Operations:
 
     @staticmethod
     def _known(call: Call) -> dict[str, Any]:
-        """What the verbs want to know of a call beside its query: where warnings go, and who asks."""
+        """The request options that do not come from the query: the warning list and the user."""
         return {"warnings": call.warnings, "userInfo": call.user.info}
 
     def _delete_options(self, call: Call) -> dict[str, Any]:
         return reading.delete_options(call.query, bodies.decode_delete_options(call)) | self._known(call)
 
-    # -- answers --
+    # -- responses --
 
     def answer_object(self, call: Call, kind: Kind, obj: Object, view: View | None, status: int = 200) -> Answer:
         """An object in the form that the client asked for."""
@@ -287,7 +287,7 @@ class Operations:
         return Answer(status, self.encoder.any(representations.partial_answer(stored, kind, form, False), form.media), form.media)
 
     def _table(self, stored: Objects, shown: Objects, metadata: Object, kind: Kind, include: str, form: Form) -> Object:
-        """A table: the cells from the stored objects, the objects beside them as they are shown."""
+        """A Table whose cells come from the stored objects and whose embedded objects are in the requested version."""
         table = representations.table(stored, metadata, kind, self.server.kernel.now_ns, include, form)
         if include == "Object":
             for row, obj in zip(table["rows"] or (), shown):
@@ -295,7 +295,7 @@ class Operations:
         return table
 
     def answer_plain(self, call: Call, obj: Object, status: int = 200) -> Answer:
-        """An object that is of no stored kind: a Scale, a Status, a TokenRequest."""
+        """Respond with an object that is not stored, such as a Scale, Status or TokenRequest."""
         form = call.form
         if form.transform == TABLE and obj.get("kind") == "Scale":
             metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
@@ -324,7 +324,7 @@ COMPONENT_PORTS = {"scheduler": 10259, "controller-manager": 10257, "etcd-0": 0}
 
 
 def component_status(name: str, running: Collection[str]) -> Object:
-    """The status of one component: etcd is in this process, the others run or do not."""
+    """The ComponentStatus of one component. etcd is in-process; the others are healthy if they run."""
     is_healthy = name == "etcd-0" or name in running
     host = f"127.0.0.1:{COMPONENT_PORTS[name]}"
     why = f'Get "https://{host}/healthz": dial tcp {host}: connect: connection refused'
@@ -337,7 +337,7 @@ def _namespace(resource: Resource, target: Any) -> str:
 
 
 def _type_of_part(call: Call) -> tuple[str, str]:
-    """apiVersion and kind of what a subresource takes."""
+    """The apiVersion and kind of a subresource's request body."""
     assert call.route is not None
     row = call.route.subresources[call.target.subresource]
     group, version = row.get("group", call.route.group), row.get("version", call.route.version)

@@ -1,4 +1,4 @@
-"""What is served beside resources: discovery, version, health, metrics, OpenAPI, the keys of service-account tokens."""
+"""The non-resource URLs: discovery, version, health, metrics, OpenAPI and the ServiceAccount token keys."""
 
 from collections.abc import Callable
 from hashlib import sha512
@@ -46,7 +46,7 @@ AGGREGATED_TYPE = f"g={DISCOVERY_GROUP};v=v2;as={DISCOVERY_LIST}"
 
 
 class Pages:
-    """Answers calls that are for no resource."""
+    """Serves non-resource requests."""
 
     def __init__(
         self, routes: Routes, encoder: Encoder, server_address: str, failing: Callable[[], dict[str, str]], metrics: Callable[[], str],
@@ -62,7 +62,7 @@ class Pages:
         self._remembered: dict[tuple[Any, ...], Answer] = {}
 
     def answer(self, call: Call) -> Answer | None:
-        """The answer, or None when there is nothing at this path. Raises ApiError."""
+        """The response, or None if the path is not served. Raises ApiError."""
         path = call.path.rstrip("/") or "/"
         parts = path.strip("/").split("/")
         if call.method != "GET" and self._is_only_read(path, parts):
@@ -87,7 +87,7 @@ class Pages:
         return None
 
     def _is_only_read(self, path: str, parts: list[str]) -> bool:
-        """Whether upstream has a route for GET alone here. Its other pages, /apis and health among them, do not look at the method."""
+        """Whether upstream allows only GET on this path. Its other paths, including /apis and health, ignore the method."""
         if path in ONLY_READ:
             return True
         if parts[0] != "apis" or len(parts) != 3:
@@ -138,7 +138,7 @@ class Pages:
 
 
 def aggregated_media(accept: str) -> str:
-    """The media type in which the aggregated document is wanted, or "" when the plain one is."""
+    """The requested media type for aggregated discovery, or "" for legacy discovery."""
     for clause in parse_accept(accept):
         values = dict(clause.parameters)
         if not values.get("as") and clause.media in (JSON, YAML, PROTOBUF, "*/*"):

@@ -1,4 +1,4 @@
-"""``kubesim serve`` as a process: from flags to a listening server with a cluster behind it, and back to nothing."""
+"""The lifecycle of ``kubesim serve``: build a cluster from the flags, serve it, and shut it down."""
 
 import asyncio
 import contextlib
@@ -82,11 +82,11 @@ from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.snapshot.restore import restored_store
 from kubesim.workload.sources import load
 
-HOST = "kubesim"  # of the simulated machine that the server runs on
+HOST = "kubesim"  # the name of the server's simulated host
 BOOT_NS_MAX = 60 * SECOND  # of virtual time, for the nodes to register
-HOOKS_NS = 2 * SECOND  # that a real server has run, and renewed its Lease, before it says that it is ready
+HOOKS_NS = 2 * SECOND  # a real apiserver runs this long, renewing its Lease, before it is ready
 RESUME_NS = SECOND  # for the components to load a stored cluster
-ETCD_WRITE_SECONDS = 0.02  # a slow one; suites rely on seeing the state between the two writes of a deletion
+ETCD_WRITE_SECONDS = 0.02  # a slow etcd write; test suites rely on seeing the state between a deletion's two writes
 WATCH_HISTORY_EVENTS_MAX = 10_000
 Authorizer = Rbac | AlwaysAllow
 
@@ -105,7 +105,7 @@ class Process:
         self.has_fallen_behind = False
         self._remote: Remote | None = None
         self.certificates: certificates.Directory
-        self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # of a cluster that is whole
+        self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # set only for a full cluster
         self.kubeconfig_path: Path
         self._files: ServerFiles
         self._issuer: Issuer
@@ -113,7 +113,7 @@ class Process:
 
     @property
     def url(self) -> str:
-        """Where clients find the server."""
+        """The server's URL."""
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(self.flags.bind_address, self.flags.bind_address)
         return f"https://{f'[{host}]' if ':' in host else host}:{self.socket.getsockname()[1]}"
 
@@ -129,16 +129,16 @@ class Process:
 
     @cached_property
     def supervisor(self) -> Supervisor:
-        """Runs the user's controllers. Of a cluster that lacks components it sees the apiserver alone."""
+        """Runs the user's controllers. If the cluster lacks components, it has access only to the apiserver."""
         server = self.app.server
         alone: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
         return Supervisor(self.cluster_parts[1] if self.cluster_parts else alone, self.app.faults)
 
     def listen(self) -> None:
-        """Take the port, so that what is wrong with it is known before anything else. Raises CannotStart."""
+        """Bind the port first, so that port errors are reported early. Raises CannotStart."""
         flags = self.flags
         family = socket.AF_INET6 if ":" in flags.bind_address else socket.AF_INET
-        # With the protocol named, asyncio switches Nagle's algorithm off; else an answer in two parts waits 40 ms for an ACK.
+        # asyncio disables Nagle's algorithm only if the protocol is explicit. Otherwise a two-part response waits 40 ms for an ACK.
         self.socket = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -199,7 +199,7 @@ class Process:
         return snapshot
 
     def _start_store(self, saved: Saved | None) -> tuple[Kernel, LocalEtcd]:
-        """The kernel and the store, where the last run left them: the clock never goes back, and no UID is drawn twice."""
+        """Restore the kernel and the store from the last run. The clock never goes back, and no UID is reused."""
         seed, is_stepped = self.flags.seed, self.flags.time == "stepped"
         if saved is not None:
             seed ^= saved.last_revision << 1
@@ -257,7 +257,7 @@ class Process:
         return kubelets
 
     def _publish_credentials(self, controllers: Iterable[object]) -> None:
-        """Have the server's own authority and signatures in ``kube-root-ca.crt`` and in token Secrets."""
+        """Use the server's CA and token signer for ``kube-root-ca.crt`` and token Secrets."""
         root_ca = self.certificates.authority.certificate.decode()
         for controller in controllers:
             if isinstance(controller, RootCaPublisher):
@@ -328,7 +328,7 @@ class Process:
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
 
     async def _connect(self) -> Remote:
-        """Reach the etcd of ``--etcd-servers`` and copy it. Raises BadFlags, CannotStart."""
+        """Connect to ``--etcd-servers`` and fill the local replica. Raises BadFlags, CannotStart."""
         flags = self.flags
         if self._sources:
             raise BadFlags("MANIFESTS are given; expected none with --etcd-servers: apply them with kubectl")
@@ -347,7 +347,7 @@ class Process:
         return remote
 
     async def _join(self, kernel: Kernel, loop: asyncio.AbstractEventLoop, remote: Remote, options: dict[str, Any]) -> RemoteServer:
-        """A server over an etcd elsewhere; what every cluster has is there at the end. Raises CannotStart."""
+        """Start an apiserver on an external etcd and ensure that the default objects exist. Raises CannotStart."""
         self.guest = Guest(kernel, loop, self.flags.time_scale)
         remote.wake = self.guest.wake
         remote.on_behind = self._fall_behind
@@ -406,7 +406,7 @@ class Process:
         await server.serve([self.socket])
 
     def close(self) -> None:
-        """Stop the clock, close what is open, take away what was temporary."""
+        """Stop the clock, close open resources and remove temporary files."""
         if hasattr(self, "guest"):
             self.guest.stop()
         self._cleanup.close()

@@ -1,7 +1,7 @@
-"""uvicorn's HTTP/1.1 protocol with the client's certificate, SPDY, and what Go accepts but its parser does not.
+"""uvicorn's HTTP/1.1 protocol, extended with client certificates, SPDY upgrades and Go's more lenient parsing.
 
-The parser refuses a method that no standard names before anybody can answer 405, so such a word is replaced by one that it takes and
-kept beside it.
+uvicorn's parser rejects non-standard methods before the application can return 405. Such a method is replaced with a standard one for
+parsing, and the original is kept.
 """
 
 import logging
@@ -41,9 +41,9 @@ def configuration(app: Any, **options: Any) -> uvicorn.Config:
 
 
 class Joined:
-    """A transport that sends in one piece what is written in one turn of the loop: head and body, or many events.
+    """A transport that coalesces the writes of one event loop iteration, such as headers and body, or many events.
 
-    Each piece is a TLS record and a system call, which cost more than most answers.
+    Each write costs a TLS record and a system call, which is more than most responses cost to produce.
     """
 
     __slots__ = ("_loop", "_parts", "_transport")
@@ -54,7 +54,7 @@ class Joined:
         self._parts: list[bytes] = []
 
     def write(self, data: bytes) -> None:
-        """Send at the end of this turn."""
+        """Buffer data until the end of this event loop iteration."""
         if not self._parts:
             self._loop.call_soon(self.flush)
         self._parts.append(data)
@@ -85,13 +85,13 @@ class Protocol(HttpToolsProtocol):
     _head_bytes = 0  # received since the parser last finished a head or delivered body bytes
 
     def connection_made(self, transport: Any) -> None:
-        """Remember whom the TLS layer has verified."""
+        """Record the verified client certificate."""
         super().connection_made(transport)
         self._certificate = certificate_of(transport.get_extra_info("ssl_object"))
         self._joined = Joined(transport, self.loop)
 
     def on_headers_complete(self) -> None:
-        """Begin to answer; the task that does so starts in a later turn of the loop, so that it sees what is set here."""
+        """Start the request. Its task runs in a later loop iteration, and so sees the values set here."""
         self._head_bytes = 0
         query = None
         if len(self.url) > URL_BYTES_MAX and not self.parser.should_upgrade():
@@ -103,7 +103,7 @@ class Protocol(HttpToolsProtocol):
             self.cycle.transport = self._joined  # type: ignore[assignment]
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes; a request line with an unknown method is rewritten, and an offer of HTTP/2 is dropped."""
+        """Parse input, rewriting an unknown method and dropping an HTTP/2 upgrade offer."""
         if self.cycle is None or self.cycle.response_complete:
             match = _LINE.match(data)
             if match is not None and match[1] not in KNOWN:
@@ -137,7 +137,7 @@ class Protocol(HttpToolsProtocol):
         return super()._should_upgrade() or self._is_spdy()
 
     def handle_websocket_upgrade(self) -> None:
-        """Become what the client has asked for."""
+        """Upgrade to WebSocket or SPDY, as the client requested."""
         if not self._is_spdy():
             super().handle_websocket_upgrade()
             return
@@ -155,11 +155,11 @@ class SocketProtocol(WSProtocol):
     _certificate: Any = None
 
     def connection_made(self, transport: Any) -> None:
-        """Remember whom the TLS layer has verified."""
+        """Record the verified client certificate."""
         super().connection_made(transport)
         self._certificate = certificate_of(transport.get_extra_info("ssl_object"))
 
     def handle_connect(self, event: Any) -> None:
-        """Begin the session; its task starts in a later turn of the loop, so that it sees what is added here."""
+        """Start the session. Its task runs in a later loop iteration, and so sees the values set here."""
         super().handle_connect(event)
         self.scope["kubesim.certificate"] = self._certificate  # type: ignore[typeddict-unknown-key]

@@ -15,7 +15,7 @@ from kubesim.kernel.loop import Kernel
 
 
 class ServedFaults:
-    """Injects into the served ``Cluster``. A server that lacks components has none, and is itself the target of API faults only."""
+    """Injects faults into the served ``Cluster``. A server that lacks components has no Cluster and supports only API faults."""
 
     def __init__(self, kernel: Kernel, rules: Faults, injector: Callable[[], Injector] | None, warn: Callable[[Iterable[str]], None]):
         self.kernel, self.api, self._warn = kernel, rules, warn
@@ -24,11 +24,11 @@ class ServedFaults:
         self._numbers: dict[int, int] = {}  # the id of a rule -> the number of its fault
 
     def warn(self, problem: Problem) -> None:
-        """Print a warning of the reader."""
+        """Print a warning from the fault parser."""
         self._warn([str(problem)])
 
     def add(self, document: Any) -> list[Any]:
-        """Inject faults; return the rule of each API fault without times, and the number of each other. Raises ValueError."""
+        """Inject faults. Returns the rule for each untimed API fault, and the fault number for the others. Raises ValueError."""
         return self._inject(from_value(document, self._injector().target, self._kinds, self.warn))
 
     def add_file(self, path: str) -> None:

@@ -1,4 +1,4 @@
-"""What a URL means: upstream's RequestInfo. Pure; whether the thing exists is not asked here.
+"""Parse a URL into upstream's RequestInfo, without checking that the resource exists.
 
 Upstream: apiserver/pkg/endpoints/request/requestinfo.go.
 """
@@ -11,7 +11,7 @@ NAMESPACE_SUBRESOURCES = ("status", "finalize")
 
 
 class Target(NamedTuple):
-    """A request's place. ``is_resource`` False: only ``path`` and ``verb`` mean something. ``parts`` is what follows the resource."""
+    """A parsed request. If ``is_resource`` is False, only ``path`` and ``verb`` are set. ``parts`` are the segments after the resource."""
 
     is_resource: bool
     verb: str

@@ -1,7 +1,8 @@
-"""Watch streams: the initial state, changes as they come, bookmarks, an end in time. One task per stream, bytes shared between streams.
+"""Watch streams: initial events, changes, bookmarks and timeouts. Each stream has one task, and streams share encoded events.
 
-A stream begins with the state as ADDED events when it names no version (or "0"), and goes on from a version otherwise; with
-``sendInitialEvents=true`` a marked bookmark ends the initial state. Bookmarks come about once a minute, and before the end.
+Without a resourceVersion (or with "0"), a watch starts with an ADDED event for each existing object; otherwise it resumes from that
+version. With ``sendInitialEvents=true``, an annotated bookmark ends the initial events. Bookmarks are sent about once a minute, and before
+the watch ends.
 
 Upstream: endpoints/handlers/{get,watch}.go, storage/cacher/cacher.go.
 """
@@ -34,11 +35,11 @@ NOT_OLDER_THAN = "NotOlderThan"
 BOOKMARK_SECONDS = 60.0
 LEASES = "leases.coordination.k8s.io"
 LEASE_POLL_NS = 5 * SECOND
-TIMEOUT_SECONDS_MIN = 1800  # of a watch that names none; upstream draws between this and twice as much
+TIMEOUT_SECONDS_MIN = 1800  # default timeout; upstream picks randomly between this and twice this
 
 
 def is_true(text: str | None) -> bool:
-    """Whether a query value means true; upstream takes any value but these two."""
+    """Parse a boolean query parameter. As in upstream, anything but the two false spellings is true."""
     return text is not None and text.lower() not in ("false", "0")
 
 
@@ -46,7 +47,7 @@ def check_options(options: Mapping[str, str]) -> None:
     """Raise 422 for watch options that contradict each other. Upstream: apimachinery/pkg/apis/meta/internalversion/validation."""
     match, initial = options.get("resourceVersionMatch"), options.get("sendInitialEvents")
     if not match and initial is None and options.get("resourceVersion", "") in ("", "0"):
-        match, initial = NOT_OLDER_THAN, "true"  # what such a watch means
+        match, initial = NOT_OLDER_THAN, "true"  # the defaults for such a watch
     found: list[str] = []
     if initial is not None and match != NOT_OLDER_THAN:
         found.append("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan")
@@ -62,7 +63,7 @@ def check_options(options: Mapping[str, str]) -> None:
 
 
 def parse_version(text: str) -> int:
-    """The version of a watch. Raises ApiError 500, as upstream has it."""
+    """Parse a watch's resourceVersion. Raises ApiError 500, as upstream does."""
     if text.isdecimal() and int(text) <= UINT64_MAX:
         return int(text)
     why = "value out of range" if text.isdecimal() else "invalid syntax"
@@ -70,7 +71,7 @@ def parse_version(text: str) -> int:
 
 
 class EventEncoder:
-    """Turns events of one stream into bytes; what streams of the same form share is encoded once."""
+    """Encodes the events of one stream. Streams with the same representation share the encoded bytes."""
 
     def __init__(self, encoder: Encoder, kind: Kind, form: Form, include: str, view: Any, now_ns: Callable[[], int]) -> None:
         self._encoder = encoder
@@ -83,7 +84,7 @@ class EventEncoder:
 
     @property
     def is_impossible(self) -> bool:
-        """Whether the form that was asked for is none of a single object: such a stream ends before its first event."""
+        """Whether the requested representation cannot hold a single object. Such a watch ends before its first event."""
         return self._form.transform == PARTIAL_LIST
 
     def encode(self, type_: str, stored: Object, shown: Object | None = None) -> bytes:
@@ -129,7 +130,7 @@ class Stream:
         self._encode = encode
         self._ready = asyncio.Event()
         self._bookmarks = is_true(options.get("allowWatchBookmarks"))
-        self._first: list[tuple[str, Object]] = []  # what comes before the events of the watch
+        self._first: list[tuple[str, Object]] = []  # events to send before those of the watch
         self._faulty: FaultyWatch | None = None
         self._converting: Converting | None = None
         self._end_timer = 0
@@ -188,7 +189,7 @@ class Stream:
         return {"kind": resource.kind.kind, "apiVersion": resource.api_version, "metadata": {"resourceVersion": str(revision)}}
 
     def take(self) -> bytes:
-        """The bytes that are there to be sent, maybe none."""
+        """The pending bytes, possibly none."""
         if self._is_frozen:
             self._has_missed |= self._ready.is_set()
             self._ready.clear()
@@ -215,7 +216,7 @@ class Stream:
         return data
 
     def end_after(self, seconds: float) -> None:
-        """End the stream once so much of the cluster's time has passed, after the events that are waiting by then."""
+        """End the stream after a duration on the cluster's clock, once the events pending by then are sent."""
         self._end_timer = self._server.kernel.after(round(min(seconds, 1e9) * SECOND), self._time_out, priority=PRIORITY_STANDING)
 
     def _time_out(self) -> None:
@@ -223,7 +224,7 @@ class Stream:
         self._ready.set()
 
     def _before_gap(self, events: Sequence[tuple[Any, ...]]) -> Sequence[tuple[Any, ...]]:
-        """Keep back a deletion that directly follows the change which marks it, so that a client's cache shows that change for a moment."""
+        """Delay a DELETED event that directly follows the object's MODIFIED, so that client caches briefly show it terminating."""
         was_in_gap, self._is_in_gap = self._is_in_gap, False
         for index, (first, second) in enumerate(pairwise(() if was_in_gap else events), 1):
             if (first[0], second[0]) == ("MODIFIED", "DELETED") and first[1]["metadata"]["uid"] == second[1]["metadata"]["uid"]:
@@ -232,7 +233,7 @@ class Stream:
         return events
 
     def expire(self, error: ApiError) -> None:
-        """Say nothing but this error, and end."""
+        """Send only this error, and end the stream."""
         self._first = [("ERROR", error.status)]
         self.is_over = True
 
@@ -241,7 +242,7 @@ class Stream:
         self._is_frozen = True
 
     def thaw(self) -> None:
-        """Go on, or end with 410 if there have been events since ``freeze``."""
+        """Resume, or end with 410 if there have been events since ``freeze``."""
         if self._is_frozen and (self._has_missed or self._ready.is_set()):
             self.expire(too_old())
             self._ready.set()
@@ -253,12 +254,12 @@ class Stream:
         return self._ready.is_set()
 
     def meet(self, faults: WatchFaults) -> None:
-        """Let faults befall the events from now on."""
+        """Apply faults to all later events."""
         if not self.is_over:
             self._faulty = FaultyWatch(self._watch, faults, self._server.kernel, self._ready.set)
 
     def convert(self, view: Converted) -> None:
-        """Show the events in another version, which a webhook makes."""
+        """Convert events to another version through a conversion webhook."""
         self._converting = Converting(self._server, view, self._ready.set)
 
     async def wait(self, seconds: float) -> bool:
@@ -287,7 +288,7 @@ class Stream:
         return self._encode.encode("BOOKMARK", self._bookmark(self._server.store.revision))
 
     def close(self) -> None:
-        """Watch no longer."""
+        """Stop the watch."""
         self.is_over = True
         self._server.kernel.cancel(self._end_timer)
         if hasattr(self, "_watch"):

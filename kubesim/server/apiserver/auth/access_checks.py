@@ -1,4 +1,4 @@
-"""What an access review may ask. Upstream: pkg/apis/authorization/validation/validation.go."""
+"""Validation of SubjectAccessReviews and their variants."""
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError, invalid
@@ -13,7 +13,7 @@ NEEDS_VALUES, TAKES_NONE = ("In", "NotIn"), ("Exists", "DoesNotExist")
 
 
 def check_review(body: Object, has_user: bool, namespace: str = "") -> None:
-    """Raise 422 for a review that asks nothing, too much, or of nobody; ``namespace`` is that of a local one."""
+    """Raise 422 if a review has missing or conflicting attributes, or no subject. ``namespace`` is that of a local review."""
     spec = body.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     errors: list[FieldError] = []
@@ -64,7 +64,7 @@ def _selector_errors(selector: Object, path: str, of_labels: bool) -> list[Field
 
 
 def _requirement_errors(requirement: Object, path: str, of_labels: bool) -> list[FieldError]:
-    """Operators that nobody knows are let through: they may be those of a newer client."""
+    """Validate a selector requirement. Unknown operators are allowed, because a newer client may send them."""
     key, operator, values = requirement.get("key", ""), requirement.get("operator", ""), requirement.get("values") or []
     wrong: list[FieldError] = []
     if operator in NEEDS_VALUES and not values:

@@ -1,7 +1,6 @@
-"""TLS: a certificate authority of one's own, a server certificate for the loopback names, a client certificate for the administrator.
+"""TLS: a self-signed CA, a serving certificate for the loopback names, and the administrator's client certificate.
 
-Kept in a directory, made at the first start; a directory that has them is used as it is. The clock is the wall clock's: certificates are
-for real clients.
+They are generated in a directory on the first start and reused afterwards. Validity uses the wall clock, because real clients verify them.
 """
 
 import datetime
@@ -22,7 +21,7 @@ VALID_DAYS = 3650
 # The validity for clients on the virtual clock, whose date may be any.
 ALWAYS = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 NAMES = ("localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
-FRONT_PROXY = "front-proxy-client"  # as whom the server hands requests on to aggregated APIs
+FRONT_PROXY = "front-proxy-client"  # the apiserver's client identity towards aggregated APIs
 Key = ec.EllipticCurvePrivateKey
 
 
@@ -58,7 +57,7 @@ def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool 
 
 
 def make_authority(common_name: str = AUTHORITY, is_timeless: bool = False) -> Pair:
-    """A self-signed authority."""
+    """Generate a self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name(common_name)
     usage = x509.KeyUsage(True, False, True, False, False, True, True, False, False)

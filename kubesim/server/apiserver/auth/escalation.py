@@ -1,6 +1,6 @@
-"""Nobody grants more than they have: what a role or a binding may say depends on who writes it.
+"""RBAC privilege escalation prevention: a user may not grant permissions that they do not hold.
 
-Checked before the write, as the user of the call: ``escalate`` and ``bind`` lift the rule. Upstream: pkg/registry/rbac/*/policybased.
+Roles and bindings are checked before the write. The ``escalate`` and ``bind`` verbs lift the restriction.
 """
 
 from kubesim.api.errors import ApiError, forbidden

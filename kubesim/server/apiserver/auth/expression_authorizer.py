@@ -1,4 +1,4 @@
-"""The answers to ``authorizer`` in the expressions of policies and match conditions: the server's own authorizer, asked in its terms."""
+"""Connect the CEL ``authorizer`` variable of policies and match conditions to the server's authorizer."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -11,7 +11,7 @@ FACTS = ("verb", "group", "resource", "subresource", "namespace", "name")
 
 
 def decider(authorizer: Rbac | AlwaysAllow) -> Callable[[Mapping[str, Any], Mapping[str, str]], Decision]:
-    """Who decides for expressions."""
+    """Return the function that makes authorization decisions for CEL expressions."""
 
     def decide(user: Mapping[str, Any], facts: Mapping[str, str]) -> Decision:
         who = User(user.get("username", ""), tuple(user.get("groups") or ()), user.get("uid", ""), user.get("extra") or {})

@@ -66,8 +66,8 @@ class Issuer:
         return jwt.encode(claims, self._keys.signing, algorithm(key), headers={"kid": key_id, "typ": None})
 
     def claims(self, token: str) -> Object | None:
-        """What a token of this issuer says, or None when it is none, or its time is over. A Secret's token has no time."""
-        if token.count(".") != 2:  # not worth generating the key for
+        """The claims of a token, or None if it is invalid, expired or from another issuer. Legacy Secret tokens do not expire."""
+        if token.count(".") != 2:  # not a JWT: avoid generating the key
             return None
         claims = self._decode(token)
         if claims is None:
@@ -83,7 +83,7 @@ class Issuer:
         return None
 
     def _legacy_claims(self, token: str, claims: Object) -> Object | None:
-        """The same in today's form, if the Secret still holds the token."""
+        """A legacy token's claims in the current format, if its Secret still holds the token."""
         namespace, secret_name, name, uid = (
             claims[f"kubernetes.io/serviceaccount/{each}"]
             for each in ("namespace", "secret.name", "service-account.name", "service-account.uid")
@@ -102,7 +102,7 @@ class Issuer:
         }
 
     def verify(self, token: str) -> tuple[User, tuple[str, ...]] | None:
-        """The user of a token and its audiences, or None for one that is not good."""
+        """The user and audiences of a token, or None if it is invalid."""
         now_ns = self._server.kernel.now_ns
         known = self._good.get(token)
         if known is not None and known[0] > now_ns:
@@ -118,7 +118,7 @@ class Issuer:
         return user, audiences
 
     def user_of(self, token: str) -> User | None:
-        """The user of a token that is meant for this server."""
+        """The user of a token whose audience is this server."""
         found = self.verify(token)
         return found[0] if found is not None and self.url in found[1] else None
 

@@ -1,4 +1,4 @@
-"""The kubeconfig that a started server writes: where it is, whom to trust, and the administrator's certificate."""
+"""The kubeconfig that the server writes at startup: its URL, its CA and the administrator's certificate."""
 
 import base64
 import contextlib
@@ -43,7 +43,7 @@ def write(path: Path, content: bytes) -> None:
     if path.exists() and not path.is_file():  # a device or a pipe must not be replaced
         path.write_bytes(content)
         return
-    path = path.resolve()  # a symbolic link stays one
+    path = path.resolve()  # write through a symbolic link
     path.parent.mkdir(parents=True, exist_ok=True)
     lock = os.open(path.parent, os.O_RDONLY)
     try:

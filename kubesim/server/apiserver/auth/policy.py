@@ -1,7 +1,8 @@
-"""The roles and bindings that a cluster has from the start, as upstream's v1.36 creates them.
+"""The default RBAC roles and bindings of Kubernetes v1.36.
 
-One line is one rule: verbs, API groups, resources, and maybe names, or verbs and paths; ``R`` is get, list, watch, ``E`` the rule about
-events, ``core`` the group without a name. A role of a controller is bound to the service account of its name in kube-system.
+Each line is one rule: verbs, API groups, resources and optional names, or verbs and non-resource URLs. ``R`` stands for get, list and
+watch, ``E`` for the events rule, and ``core`` for the core group. Each controller role is bound to the ServiceAccount of the same name in
+kube-system.
 
 Upstream: plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{policy,controller_policy,namespace_policy}.go.
 """
@@ -410,7 +411,7 @@ CONTROLLER_RULES: dict[str, str] = {
         R; storage.k8s.io; csidrivers""",
 }
 
-AGGREGATED = {"admin": "", "edit": "admin", "view": "edit"}  # role -> the one that it is itself a part of
+AGGREGATED = {"admin": "", "edit": "admin", "view": "edit"}  # role -> the role that it aggregates to
 PARTS = {"system:aggregate-to-admin": "admin", "system:aggregate-to-edit": "edit", "system:aggregate-to-view": "view"}
 _USER, _GROUP = "User", "Group"
 CLUSTER_BINDING_SUBJECTS: dict[str, tuple[tuple[str, str], ...]] = {
@@ -474,7 +475,7 @@ NAMESPACE_BINDINGS: dict[tuple[str, str], tuple[str, tuple[tuple[str, str], ...]
 
 
 def parse_rules(text: str) -> list[Object]:
-    """The rules of a text: one line each."""
+    """Parse rules, one per line."""
     return [_rule(EVENTS if line.strip() == "E" else line.strip()) for line in text.strip().splitlines()]
 
 
@@ -516,7 +517,7 @@ def _binding(kind: str, role_kind: str, metadata: Object, role: str, subjects: t
 
 
 def policy_requests() -> Iterator[Request]:
-    """The creates of all default roles and bindings, in the order of their names per kind."""
+    """Create requests for all default roles and bindings, sorted by name within each kind."""
     for resource, namespace, obj in _objects():
         request = create(resource, namespace, obj)
         request.user = USER

@@ -1,7 +1,6 @@
-"""Role-based access: who may do what, decided from the stored roles and bindings.
+"""The RBAC authorizer.
 
-The rules of a user are gathered once per state of the four resources and remembered; a decision walks the rules of the user's bindings and
-stops at the first that allows. Upstream: plugin/pkg/auth/authorizer/rbac and pkg/registry/rbac (escalation).
+Each user's rules are cached until a role or binding changes. A decision stops at the first rule that allows the request.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,7 +18,7 @@ RESOURCES = frozenset((ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS))
 
 
 class Attributes(NamedTuple):
-    """What is asked. A request for a path has ``is_resource`` False; ``resource`` is the plural, without group."""
+    """Authorization attributes. ``is_resource`` is False for a non-resource URL; ``resource`` is the plural, without group."""
 
     verb: str
     is_resource: bool = True
@@ -32,7 +31,7 @@ class Attributes(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """The answer, with upstream's reason and what went wrong on the way."""
+    """An authorization decision, with upstream's reason and any evaluation errors."""
 
     allowed: bool
     reason: str = ""
@@ -40,7 +39,7 @@ class Decision(NamedTuple):
 
 
 class Grant(NamedTuple):
-    """A binding that concerns a user: where it counts ("" everywhere), the rules, and how upstream names it."""
+    """A binding that applies to a user: its namespace ("" for cluster-wide), its rules, and upstream's description of it."""
 
     namespace: str
     rules: Sequence[Object]
@@ -81,7 +80,7 @@ class Rbac:
             self._grants.clear()
 
     def decide(self, user: User, asked: Attributes) -> Decision:
-        """Whether a user may do what is asked. O(rules of the user)."""
+        """Authorize a request. O(rules of the user)."""
         if MASTERS in user.groups:
             return Decision(True)
         errors: list[str] = []
@@ -96,7 +95,7 @@ class Rbac:
         return Decision(False, _reasons(errors))
 
     def rules_of(self, user: User, namespace: str) -> tuple[list[Object], list[str]]:
-        """All rules of a user in a namespace, as the reviews list them, and the errors on the way."""
+        """All rules of a user in a namespace, for SelfSubjectRulesReview, and any evaluation errors."""
         rules: list[Object] = []
         errors: list[str] = []
         for grant in self._grants_of(user):
@@ -172,7 +171,7 @@ def _subject_of(binding: Object, user: User) -> str | None:
 
 
 def allows(rule: Object, asked: Attributes) -> bool:
-    """Whether one rule allows what is asked."""
+    """Whether a rule allows a request."""
     verbs = rule.get("verbs") or ()
     if "*" not in verbs and asked.verb not in verbs:
         return False
@@ -198,7 +197,7 @@ def _path_matches(pattern: str, path: str) -> bool:
 
 
 def forbidden_message(user: User, asked: Attributes, reason: str = "") -> str:
-    """Upstream's sentence about a request that is not allowed, without the head that names the object."""
+    """Upstream's Forbidden message, without the prefix that names the object."""
     if not asked.is_resource:
         text = f'User "{user.name}" cannot {asked.verb} path "{asked.path}"'
     else:
@@ -208,7 +207,7 @@ def forbidden_message(user: User, asked: Attributes, reason: str = "") -> str:
     return f"{text}: {reason}" if reason else text
 
 
-# -- escalation: nobody gives away more than they have --
+# -- privilege escalation prevention --
 
 
 def uncovered(owned: Sequence[Object], wanted: Sequence[Object]) -> list[Object]:
@@ -249,7 +248,7 @@ def _covers(have: Object, piece: Object) -> bool:
 
 
 def compact_text(pieces: Sequence[Object]) -> list[str]:
-    """Rules as upstream shows them in a refusal: put together by resource, sorted."""
+    """Format rules as in upstream's escalation error: grouped by resource and sorted."""
     merged: dict[tuple[str, ...], list[str]] = {}
     for piece in pieces:
         if "nonResourceURLs" in piece:

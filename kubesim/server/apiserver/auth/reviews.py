@@ -1,4 +1,4 @@
-"""Questions that are posted and answered at once: who am I, may I, whose token is this, a token for this account.
+"""The create-only auth resources: SelfSubjectReview, the access reviews, TokenReview and TokenRequest.
 
 Upstream: pkg/registry/{authentication,authorization}, pkg/registry/core/serviceaccount/storage/token.go and the validation of their types.
 """
@@ -29,7 +29,7 @@ EXPIRATION_SECONDS_MIN, EXPIRATION_SECONDS_MAX = 600, 2**32
 
 
 class Reviews:
-    """Answers the calls that are questions; others are not its business."""
+    """Handles review and token requests."""
 
     def __init__(self, server: ApiServer, encoder: Encoder, authenticator: Authenticator, authorizer: Any, issuer: Issuer) -> None:
         self._server = server
@@ -47,7 +47,7 @@ class Reviews:
         }
 
     def answer(self, call: Call) -> Answer | None:
-        """The answer to a question, None for a call that is none. Raises ApiError."""
+        """The response to a review or token request, or None for any other call. Raises ApiError."""
         target, route = call.target, call.route
         assert route is not None
         if target.group == "" and target.resource == "serviceaccounts" and target.subresource == "token":

@@ -1,6 +1,6 @@
-"""The certificate authority of a server, as the controllers of CertificateSigningRequests need it.
+"""The server's CA, as used by the CertificateSigningRequest controllers.
 
-What it signs is good for the server itself.
+The server accepts the certificates that it signs.
 
 Upstream: pkg/controller/certificates/authority (policies.go: PermissiveSigningPolicy).
 """
@@ -26,11 +26,11 @@ EXTENDED = {
     "server auth": ExtendedKeyUsageOID.SERVER_AUTH,
     "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
 }
-BACKDATE_NS, SHORT_NS = 5 * MINUTE, 8 * HOUR  # a certificate for a short time is not made shorter still
+BACKDATE_NS, SHORT_NS = 5 * MINUTE, 8 * HOUR  # certificates shorter than SHORT_NS are not backdated
 
 
 class CertificateAuthority:
-    """Reads and signs with a pair of certificate and key; asks an authorizer what users may do."""
+    """Parses and signs CSRs with a CA certificate and key, and checks the requester's permissions."""
 
     def __init__(self, pair: Pair, authorizer: Rbac | AlwaysAllow) -> None:
         self._certificate = x509.load_pem_x509_certificate(pair.certificate)
@@ -38,7 +38,7 @@ class CertificateAuthority:
         self._authorizer = authorizer
 
     def read(self, request: str) -> Requested:
-        """The subject of a request in base64. Raises ValueError for one that is none."""
+        """The subject of a base64-encoded CSR. Raises ValueError if it is malformed."""
         found = x509.load_pem_x509_csr(b64decode(request))
         names: dict[type[x509.GeneralName], list[str]] = {}
         try:
@@ -52,7 +52,7 @@ class CertificateAuthority:
         return Requested(common[0] if common else "", organizations, *(names.get(kind, []) for kind in kinds))
 
     def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
-        """A certificate in base64; never beyond the authority's own end."""
+        """Issue a base64-encoded certificate that expires no later than the CA."""
         found = x509.load_pem_x509_csr(b64decode(request))
         start_ns = now_ns - (BACKDATE_NS if duration_ns >= SHORT_NS else 0)
         end = min(_moment(start_ns + duration_ns), self._certificate.not_valid_after_utc)
@@ -80,11 +80,11 @@ class CertificateAuthority:
         return b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()
 
     def expires_ns(self, certificate: str) -> int:
-        """When a certificate ends."""
+        """The expiry time of a certificate."""
         return int(x509.load_pem_x509_certificate(b64decode(certificate)).not_valid_after_utc.timestamp()) * SECOND
 
     def allows(self, spec: Object, subresource: str) -> bool:
-        """Whether the author of a request may create this subresource of requests."""
+        """Whether the requester of a CSR may create this subresource of certificatesigningrequests."""
         user = User(spec.get("username", ""), tuple(spec.get("groups") or ()), spec.get("uid", ""))
         asked = Attributes("create", group="certificates.k8s.io", resource="certificatesigningrequests", subresource=subresource)
         return self._authorizer.decide(user, asked).allowed

@@ -1,4 +1,4 @@
-"""Who asks: a user with groups, and how one is told from a token, a certificate or nothing at all.
+"""Authentication by bearer token or client certificate, anonymous requests, and impersonation.
 
 Upstream: apiserver/pkg/authentication (bearertoken, tokenfile, x509, anonymous, group), serviceaccount and filters/impersonation.
 """
@@ -18,14 +18,14 @@ from kubesim.api.files import read_text
 MASTERS, AUTHENTICATED, UNAUTHENTICATED = "system:masters", "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
 CREDENTIAL = "authentication.kubernetes.io/credential-id"
-FINGERPRINT = "sha256"  # of a certificate, beside what the TLS layer tells of it
+FINGERPRINT = "sha256"  # key of the fingerprint in the peer certificate dict
 SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 EXTRA_SPACE = "the provided Authorization header contains extra space before the bearer token, and is ignored"
 
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user as authenticated: its groups include the one that every authenticated user has."""
+    """A user and its groups. Those of an authenticated user include system:authenticated."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -49,7 +49,7 @@ NOBODY = User(ANONYMOUS, (UNAUTHENTICATED,))
 
 
 def authenticated(user: User) -> User:
-    """The user with the group of all authenticated users."""
+    """The user with the group system:authenticated added."""
     if AUTHENTICATED in user.groups or UNAUTHENTICATED in user.groups:
         return user
     return User(user.name, (*user.groups, AUTHENTICATED), user.uid, user.extra)
@@ -79,7 +79,7 @@ def read_token_file(path: str | Path) -> dict[str, User]:
 
 
 def certificate_of(tls: Any) -> Mapping[str, object] | None:
-    """What the TLS layer of a connection has verified of its client, and the fingerprint of that; None without a certificate."""
+    """A connection's verified client certificate and its fingerprint, or None."""
     raw = tls.getpeercert(binary_form=True) if tls is not None else None
     return {**tls.getpeercert(), FINGERPRINT: sha256(raw).hexdigest()} if raw else None
 
@@ -101,7 +101,7 @@ def user_of_certificate(certificate: Mapping[str, object] | None) -> User | None
 
 
 class Authenticator:
-    """Turns what a request carries into a user. ``tokens`` are static; ``service_account`` knows signed ones (None: not one of ours)."""
+    """Authenticates requests. ``tokens`` are static; ``service_account`` verifies signed tokens, returning None for unknown ones."""
 
     def __init__(
         self, tokens: Mapping[str, User], service_account: Callable[[str], User | None] | None = None, anonymous: bool = True
@@ -111,7 +111,7 @@ class Authenticator:
         self.anonymous = anonymous
 
     def authenticate(self, authorization: str, certificate: Mapping[str, object] | None, warn: Callable[[str], object]) -> User:
-        """The user of a request. Raises ApiError 401 for a token that nobody knows."""
+        """The user of a request. Raises ApiError 401 for an unknown token."""
         user = user_of_certificate(certificate)
         if user is not None:
             return user
@@ -144,7 +144,7 @@ class Authenticator:
 
 
 def impersonated(headers: Sequence[tuple[str, str]]) -> User | None:
-    """The user that a request wants to be, or None; ``headers`` in lower case. Raises 400 for groups without a user."""
+    """The user to impersonate, or None. Header names must be lower case. Raises 400 for groups without a user."""
     name, uid = "", ""
     groups: list[str] = []
     extra: dict[str, list[str]] = {}

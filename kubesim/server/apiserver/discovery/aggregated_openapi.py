@@ -1,7 +1,7 @@
-"""What other servers say of their APIs in OpenAPI, merged into the server's own documents.
+"""Merge the OpenAPI documents of aggregated API servers into this server's.
 
-Version 3 has a document per group version: it is listed here and served there. Version 2 is one document: the paths of the aggregated
-versions come into it with the definitions that they refer to; one that is called as another of ours gets a number behind its name.
+OpenAPI v3 has one document per group version, which is listed here and served by the backend. OpenAPI v2 is a single document, so the
+backends' paths and the definitions that they reference are merged into it. A conflicting definition name gets a numeric suffix.
 
 Upstream: kube-aggregator/pkg/controllers/{openapi,openapiv3}/aggregator, kube-openapi/pkg/aggregator.
 """
@@ -25,7 +25,7 @@ _REFERENCE = re.compile(r'"\$ref":"#/definitions/([^"]+)"')
 
 
 class Described(NamedTuple):
-    """The documents of other servers: where those of version 3 are, by path, and those of version 2 with only the paths that count."""
+    """The backends' OpenAPI: the locations of v3 documents by path, and v2 documents reduced to the aggregated paths."""
 
     urls: Mapping[str, str]
     specs: tuple[Object, ...]
@@ -35,7 +35,7 @@ NOTHING = Described({}, ())
 
 
 async def describe(backends: Mapping[tuple[str, str], Backend], outside: Outside) -> Described:
-    """Ask every available backend for both. One that has none, or does not answer, is left out."""
+    """Fetch both OpenAPI versions from each available backend, skipping those that have none or do not respond."""
     places: dict[tuple[str, str, int], list[str]] = {}
     by_place: dict[tuple[str, str, int], Backend] = {}
     for (group, version), backend in sorted(backends.items()):
@@ -73,7 +73,7 @@ async def _document(backend: Backend, outside: Outside, path: str) -> Object:
 
 
 def merged(own: Object, specs: Iterable[Object]) -> Object:
-    """A document of version 2 with the paths of others."""
+    """Merge the backends' paths into an OpenAPI v2 document."""
     paths, definitions = dict(own["paths"]), dict(own["definitions"])
     for spec in specs:
         used = _used(spec)
@@ -97,7 +97,7 @@ def _used(spec: Object) -> Object:
 
 
 def _free(name: str, definition: Object, taken: Object) -> str:
-    """The name itself where nobody has it, or for the same definition; else the first of ``name_v2``, ``name_v3``, ... that is free so."""
+    """The first of ``name``, ``name_v2``, ``name_v3``, ... that is unused or already holds the same definition."""
     chosen, number = name, 1
     while taken.get(chosen, definition) != definition:
         number += 1

@@ -1,5 +1,4 @@
-"""The APIServices of the versions that the server serves itself: those of every server from the start, those of custom resources as they
-come and go.
+"""Auto-registration of local APIServices, for built-in group versions and for those of CRDs.
 
 Upstream: pkg/controlplane/apiserver/aggregator.go, pkg/controlplane/controller/crdregistration and autoregister of kube-aggregator.
 """
@@ -24,7 +23,7 @@ def service_of(group: str, version: str, priority: Priority, managed: str) -> Ob
 
 
 def api_service_requests(user: str) -> Iterator[Request]:
-    """The creates of those that every server has."""
+    """Create requests for the APIServices of the built-in group versions."""
     for (group, version), priority in built_in().items():
         if group != FIRST:
             body = service_of(group, version, priority, ON_START)
@@ -41,7 +40,7 @@ class CustomServices:
         self.refresh()
 
     def refresh(self) -> None:
-        """Create what is missing, delete what is there for nothing. O(versions)."""
+        """Create missing APIServices and delete obsolete ones. O(versions)."""
         wanted = {f"{version}.{group}": (group, version, priority) for (group, version), priority in custom(self._server).items()}
         for name, version in wanted.items():
             if self._server.peek(RESOURCE, "", name) is None:

@@ -1,7 +1,7 @@
-"""The paths of custom resources: every served version of every definition, in discovery and OpenAPI as soon as it is served.
+"""The routes of custom resources: each served version of each CRD, which also appears in discovery and OpenAPI.
 
-A version that is not the stored one is a view of it: the same object under another ``apiVersion`` (conversion strategy None), or what the
-definition's webhook makes of it.
+A non-storage version is a view of the stored object. With conversion strategy None only ``apiVersion`` differs; otherwise the CRD's webhook
+converts it.
 """
 
 from base64 import b64encode
@@ -24,7 +24,7 @@ SUBRESOURCE_VERBS = ["get", "patch", "update"]
 
 
 class CustomRoutes:
-    """Keeps the routes of custom resources the same as what the apiserver serves."""
+    """Keeps the custom resource routes in sync with the CRDs that the apiserver serves."""
 
     def __init__(self, routes: Routes, resources: CustomResources) -> None:
         self._routes = routes
@@ -50,7 +50,7 @@ class CustomRoutes:
 
 
 def row_of(definition: Object, version: Object) -> Object:
-    """The discovery facts of one version."""
+    """The discovery entry of one version."""
     spec = definition["spec"]
     names = (definition.get("status") or {}).get("acceptedNames") or spec["names"]
     given = version.get("subresources") or {}
@@ -74,7 +74,7 @@ def row_of(definition: Object, version: Object) -> Object:
 
 
 def _deprecation(definition: Object, name: str) -> str:
-    """What is said of a deprecated version that has no words of its own: the preferred one of those above it, if any, is to be used."""
+    """The default deprecation warning. It recommends the preferred non-deprecated version, if that ranks higher."""
     group, kind = definition["spec"]["group"], definition["spec"]["names"]["kind"]
     better = [each["name"] for each in served_versions(definition) if not each.get("deprecated")]
     use = f"; use {group}/{better[0]} {kind}" if better and version_rank(better[0]) < version_rank(name) else ""
@@ -82,7 +82,7 @@ def _deprecation(definition: Object, name: str) -> str:
 
 
 def _view_of(resources: CustomResources, row: Object) -> View | None:
-    """How a version that is not the stored one is shown."""
+    """The view that serves a non-storage version."""
     definition = resources.served[row["definition"]]
     if storage_version(definition)["name"] == row["version"]:
         return None
@@ -98,9 +98,9 @@ def _view_of(resources: CustomResources, row: Object) -> View | None:
 
 @dataclass(frozen=True, kw_only=True)
 class Converted(View):
-    """A version that a webhook makes of the stored one: bound to a call, whose handling waits for the webhook.
+    """A view that converts through a webhook. It is bound to a call, which waits for the webhook's response.
 
-    Unbound it knows the name of the version only, which is all that a bookmark needs; events of watches go through ``converting``.
+    An unbound view knows only the version's name, which is enough for bookmarks. Watch events go through ``converting``.
     """
 
     resources: CustomResources
@@ -120,7 +120,7 @@ class Converted(View):
         return replace(self, _many=many, shown=lambda obj: many([obj], self.kind.api_version)[0], stored=lambda obj: many([obj], stored)[0])
 
     def shown_list(self, answer: Object) -> Object:
-        """A list of stored objects, asked for at once."""
+        """Convert a list of stored objects in one webhook request."""
         assert self._many is not None
         return {**answer, "apiVersion": self.kind.api_version, "items": self._many(answer["items"], self.kind.api_version)}
 

@@ -1,4 +1,4 @@
-"""Discovery: which groups, versions and resources there are, one document each or all in one. Pure functions of the routes.
+"""Build the legacy and aggregated discovery documents from the routes.
 
 Upstream: apiserver/pkg/endpoints/discovery (and its aggregated package).
 """
@@ -118,7 +118,7 @@ def _resource(route: Route) -> Object:
 
 
 def _served_elsewhere(entries: list[Object] | None) -> list[Object]:
-    """The entries of an APIResourceList, each subresource below its resource."""
+    """Convert a backend's APIResourceList to aggregated discovery entries, nesting subresources under their resource."""
     found: dict[str, Object] = {}
     for entry in sorted(entries or (), key=lambda entry: "/" in entry["name"]):
         plural, _, subresource = entry["name"].partition("/")
@@ -129,7 +129,7 @@ def _served_elsewhere(entries: list[Object] | None) -> list[Object]:
                              "verbs": entry.get("verbs") or []}  # fmt: skip
             found[plural] |= {key: entry[key] for key in ("shortNames", "categories") if entry.get(key)}
             continue
-        # A subresource of nothing has an empty resource above it, as clients cannot do without one.
+        # A subresource without a parent gets an empty one, because clients require it.
         parent = found.setdefault(plural, {"resource": plural, "responseKind": _response_kind("", "", ""), "scope": scope,
                                            "singularResource": "", "verbs": []})  # fmt: skip
         below = {"subresource": subresource, "responseKind": kind, "verbs": entry.get("verbs") or []}

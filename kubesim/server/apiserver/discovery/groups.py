@@ -1,6 +1,7 @@
-"""The API groups that discovery lists: the server's own, those of custom resources, and those that other servers serve, by priority.
+"""The API groups in discovery (built-in, custom and aggregated), ordered by priority.
 
-A group is as high as the highest ``groupPriorityMinimum`` of its APIServices, a version within it as its ``versionPriority`` says.
+A group's priority is the highest ``groupPriorityMinimum`` of its APIServices. Its versions are ordered by ``versionPriority``.
+
 Upstream: kube-aggregator/pkg/apiserver/handler_apis.go, apiserver/pkg/endpoints/discovery/aggregated, and pkg/controlplane/apiserver
 (the priorities of what is built in).
 """
@@ -15,7 +16,7 @@ from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.types import Object
 
 Version = tuple[str, str]  # group and version
-FIRST = "apiregistration.k8s.io"  # before all priorities: no APIService is about it
+FIRST = "apiregistration.k8s.io"  # always listed first; it has no APIService
 GROUP_PRIORITIES = {
     "": 18000, "apps": 17800, "events.k8s.io": 17750, "authentication.k8s.io": 17700, "authorization.k8s.io": 17600,
     "autoscaling": 17500, "batch": 17400, "certificates.k8s.io": 17300, "networking.k8s.io": 17200, "policy": 17100,
@@ -27,7 +28,7 @@ VERSION_PRIORITY, VERSION_PRIORITIES = 15, {("", "v1"): 1, ("autoscaling", "v2")
 
 
 class Priority(NamedTuple):
-    """The two numbers of an APIService."""
+    """The group and version priorities of an APIService."""
 
     group: int
     version: int
@@ -37,7 +38,7 @@ CUSTOM = Priority(1000, 100)
 
 
 def built_in() -> dict[Version, Priority]:
-    """What every server serves, the core group included."""
+    """The built-in group versions, including the core group."""
     versions = [("", "v1")] + [(row["name"], each["version"]) for row in resource_table()["groups"] for each in row["versions"]]
     return {key: Priority(GROUP_PRIORITIES[key[0]], VERSION_PRIORITIES.get(key, VERSION_PRIORITY)) for key in versions}
 
@@ -63,7 +64,7 @@ def listed(versions: Mapping[Version, Priority]) -> list[Object]:
 
 
 class Groups:
-    """Keeps the groups of the routes the same as what is served."""
+    """Keeps the routes' group list in sync with the served APIs."""
 
     def __init__(self, routes: Routes, server: ApiServer) -> None:
         self._routes = routes
@@ -82,7 +83,7 @@ class Groups:
             key = spec.get("group") or "", spec["version"]
             if key in versions or key in services.backends:
                 versions[key] = Priority(spec["groupPriorityMinimum"], spec["versionPriority"])
-        del versions["", "v1"]  # has a page of its own
+        del versions["", "v1"]  # listed at /api instead
         backends = {key: (backend.is_available, backend.resources) for key, backend in services.backends.items()}
         if (versions, backends) != self._last:
             self._last = versions, backends

@@ -1,7 +1,7 @@
-"""OpenAPI: version 3 by group and version, version 2 as one document, made of the routes, the schema data and upstream's descriptions.
+"""OpenAPI v3 (per group version) and v2 (one document), built from the routes, the schema data and upstream's descriptions.
 
-kubectl looks for the parameter ``fieldValidation`` of a kind's PATCH, for the merge keys of its schema, and explains with the rest. A
-document is made when it is first asked for; its hash is a label of its version.
+kubectl uses the ``fieldValidation`` parameter of each PATCH operation and the merge keys; ``kubectl explain`` uses the rest. Documents are
+built on first request, and a hash identifies their content.
 
 Upstream: kube-openapi (builder3, handler3).
 """
@@ -71,7 +71,7 @@ DELETE_PARAMETERS = [
 
 
 class OpenApi:
-    """Answers below /openapi."""
+    """Serves the paths under /openapi."""
 
     def __init__(self, routes: Routes) -> None:
         self._routes = routes
@@ -79,13 +79,13 @@ class OpenApi:
         self._others = NOTHING
 
     def add(self, others: Described) -> None:
-        """Merge in what other servers say of the versions that they serve."""
+        """Merge in the documents of aggregated API servers."""
         if others != self._others:
             self._others = others
             self._remembered.clear()
 
     def answer(self, call: Call, parts: list[str]) -> Answer | None:
-        """The answer at a path, or None when there is nothing. Raises ApiError 406."""
+        """The response for a path, or None if it is not served. Raises ApiError 406."""
         accept = call.headers.get("accept", "")
         if parts == ["v2"]:
             form = negotiate(accept, (JSON, VERSION_2_PROTOBUF), ())
@@ -174,7 +174,7 @@ class OpenApi:
 
 
 def _schema_2(found: Object) -> Object:
-    """A definition in the words of version 2, where a reference may have a description beside it."""
+    """Convert a definition to OpenAPI v2, where a reference may have a sibling description."""
     if "oneOf" in found:  # a quantity or an int-or-string
         return {**{key: value for key, value in found.items() if key != "oneOf"}, "type": "string"}
     properties = {
@@ -185,7 +185,7 @@ def _schema_2(found: Object) -> Object:
 
 
 def _operation_2(operation: Object) -> Object:
-    """An operation of version 3 in the words of version 2."""
+    """Convert an operation from OpenAPI v3 to v2."""
     parameters = [{**{key: value for key, value in each.items() if key != "schema"}, **each["schema"]} for each in operation["parameters"]]
     content = (operation.get("requestBody") or {}).get("content") or {}
     for body in content.values():

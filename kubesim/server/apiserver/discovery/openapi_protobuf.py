@@ -1,7 +1,7 @@
-"""OpenAPI version 2 in protobuf, which is the only form in which kubectl reads it. A pure function of the document.
+"""Encode the OpenAPI v2 document as protobuf, the only encoding in which kubectl reads it.
 
-The messages are gnostic's (openapiv2/OpenAPIv2.proto): maps are lists of named values, what begins with ``x-`` is YAML text. Written is
-what a Kubernetes document has; responses are left empty.
+The messages are gnostic's (openapiv2/OpenAPIv2.proto): maps are lists of named values, and ``x-`` extensions are YAML strings. Only the
+parts that Kubernetes uses are encoded, and responses are left empty.
 """
 
 import orjson
@@ -35,7 +35,7 @@ Any: yaml=2 string
 
 
 def version_2_protobuf(document: ReadOnlyObject) -> bytes:
-    """A Document. O(its size)."""
+    """Encode a gnostic Document message. O(size)."""
     paths = [{"name": name, "value": _path(item)} for name, item in document["paths"].items()]
     return MESSAGES["Document"].layout.encode({**document, "paths": {"entries": paths}, "definitions": _schemas(document["definitions"])})
 

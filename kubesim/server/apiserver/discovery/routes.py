@@ -1,7 +1,7 @@
-"""Which paths there are: every served resource by group and version, with its verbs and its subresources'.
+"""The routing table: each served resource by group and version, with its verbs and subresources.
 
-The table is upstream's discovery data; what this server does not store under its own name is a *view* of something that it does
-(``views.py``), or a review that is answered and forgotten.
+The table comes from upstream's discovery data. A resource that is not stored under its own name is either a view of a stored one
+(``views.py``) or a review, which is not stored at all.
 """
 
 from collections.abc import Iterable, Mapping
@@ -45,7 +45,7 @@ def route_of(row: Row) -> Route:
 
 
 class Routes:
-    """All routes; ``groups`` are the API groups in the order in which discovery lists them, ``backends`` who else serves versions."""
+    """All routes. ``groups`` are the API groups in discovery order; ``backends`` are the aggregated API servers."""
 
     def __init__(self) -> None:
         table = resource_table()
@@ -54,7 +54,7 @@ class Routes:
         self._routes: dict[tuple[str, str, str], Route] = {}
         for row in table["resources"]:
             self.add(route_of(row))
-        self.generation = 0  # changes whenever a route does: what is derived from the routes is remembered under it
+        self.generation = 0  # changes with any route, to invalidate derived caches
 
     def add(self, route: Route) -> None:
         """Serve a route, in place of one at the same path."""
@@ -62,7 +62,7 @@ class Routes:
         self.generation = getattr(self, "generation", 0) + 1
 
     def remove(self, group: str, version: str, plural: str) -> None:
-        """Serve a route no longer."""
+        """Stop serving a route."""
         del self._routes[group, version, plural]
         self.generation += 1
 
@@ -75,7 +75,7 @@ class Routes:
         return not group or any(known["name"] == group for known in self.groups)
 
     def is_page(self, target: Target) -> bool:
-        """Whether a path is below a group that serves custom resources only, at a version, resource or scope that is not there."""
+        """Whether a path gets a plain-text 404: its group has custom resources, but not this version, resource or scope."""
         if not any(route.group == target.group and "definition" in route.row for route in self._routes.values()):
             return False
         route = self._routes.get((target.group, target.version, target.resource))
@@ -132,7 +132,7 @@ class Routes:
 
 
 def _resolve_custom(route: Route, target: Target) -> Route:
-    """The route of a custom resource, whose one handler looks at the verb alone. Raises ApiError 400, 404 or 405."""
+    """Resolve a custom resource's route. Upstream's CRD handler dispatches on the verb alone. Raises ApiError 400, 404 or 405."""
     subresource = route.subresources.get(target.subresource)
     if target.subresource and subresource is None:
         raise not_found(route.resource, target.name)

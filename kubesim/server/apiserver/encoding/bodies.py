@@ -1,4 +1,4 @@
-"""Bodies to objects: JSON, YAML and protobuf, by what the Content-Type says; the rest is ``apiserver.decoding``."""
+"""Decode request bodies as JSON, YAML or protobuf by Content-Type. ``apiserver.decoding`` then checks them against the schema."""
 
 import re
 
@@ -26,7 +26,7 @@ _known = KnownBodies()
 
 
 def media_of(call: Call) -> str:
-    """The encoding of a body: JSON when the client does not say. Raises ApiError 415."""
+    """The media type of a body, JSON by default. Raises ApiError 415."""
     header = call.headers.get("content-type", "")
     media = content_type_of(header) if header else JSON
     if media not in (JSON, YAML, PROTOBUF):
@@ -35,7 +35,7 @@ def media_of(call: Call) -> str:
 
 
 def patch_type(call: Call) -> str:
-    """The language of a patch. Raises ApiError 415."""
+    """The patch type for a Content-Type. Raises ApiError 415."""
     found = PATCH_TYPES.get(content_type_of(call.headers.get("content-type", "")))
     if found is None:
         raise unsupported_patch()
@@ -78,9 +78,9 @@ def check_micro_times(kind: Kind, sent: Object | None, old: Object | None) -> No
 
 
 def decode_part(call: Call, api_version: str, kind: str) -> Object:
-    """The object in the body for a subresource or a question, empty without a body.
+    """Decode the body of a subresource or review request; empty if there is none.
 
-    Checked as ``kind``; another type that it names is kept and left to whoever asked. Raises ApiError 400 or 415.
+    It is checked as ``kind``. If it declares another type, that is kept for the caller to handle. Raises ApiError 400 or 415.
     """
     media = media_of(call)
     if not call.body:
@@ -112,5 +112,5 @@ def decode_delete_options(call: Call) -> Object:
 
 
 def decode_patch(call: Call, type_: str) -> decoding.Body:
-    """The body of a patch in its language. Raises ApiError 400."""
+    """Decode a patch body according to its patch type. Raises ApiError 400."""
     return decoding.decode_patch(call.body, type_)

@@ -1,7 +1,7 @@
-"""Objects to bytes: JSON with everything that upstream always writes, YAML and protobuf; stored objects are encoded once.
+"""Encode objects as JSON, YAML or protobuf, including the fields that Go always serializes.
 
-A stored object never changes, so its text is remembered under its uid until the next write of it. In a list it stands without its type,
-which is put in front of the same text for a single object.
+Stored objects are immutable, so their JSON is cached by UID until the next write. The cached JSON lacks apiVersion and kind, as in a list
+item; they are prepended for a single object.
 """
 
 from collections.abc import Iterable
@@ -20,7 +20,7 @@ from kubesim.types import Object
 
 REMEMBERED_MAX = 200_000
 OPTIONS = orjson.OPT_NON_STR_KEYS
-SORTED = OPTIONS | orjson.OPT_SORT_KEYS  # for a custom resource, which is maps throughout
+SORTED = OPTIONS | orjson.OPT_SORT_KEYS  # Go holds custom resources as maps, whose keys it sorts
 
 
 class Encoder:
@@ -29,7 +29,7 @@ class Encoder:
     def __init__(self, kinds: Any) -> None:
         self._kinds = kinds  # (apiVersion, kind) -> Resource
         self._remembered: dict[str, tuple[Object, bytes]] = {}
-        self._gone: tuple[Object, bytes] = {}, b""  # the last object that was deleted: many watches may be told of it
+        self._gone: tuple[Object, bytes] = {}, b""  # the last deleted object, which many watches may send
 
     def schema_of(self, obj: Object) -> str:
         """The definition of an object's type, or ""."""
@@ -38,12 +38,12 @@ class Encoder:
         return resource.kind.schema if resource is not None else SCHEMAS.get(key, "")
 
     def completed(self, obj: Object) -> Object:
-        """The object with what is always written."""
+        """The object with all always-serialized fields."""
         schema = self.schema_of(obj)
         return complete(obj, schema) if schema else obj
 
     def item(self, obj: Object, schema: str) -> bytes:
-        """The JSON of a stored object without its type: how it stands in a list. Remembered."""
+        """The cached JSON of a stored object as a list item, without apiVersion and kind."""
         metadata = obj["metadata"]
         uid = metadata.get("uid", "")
         known = self._remembered.get(uid)
@@ -63,7 +63,7 @@ class Encoder:
         return orjson.dumps({key: value for key, value in full.items() if key not in ("kind", "apiVersion")}, option=OPTIONS)
 
     def forget(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
-        """Forget an object that was written: a follower of all writes of a server."""
+        """Invalidate an object's cached JSON. Called for every write."""
         self._remembered.pop(obj["metadata"].get("uid", ""), None)
 
     def stored(self, obj: Object, kind: Kind) -> bytes:
@@ -71,7 +71,7 @@ class Encoder:
         return self._typed(self.item(obj, kind.schema), kind)
 
     def gone(self, obj: Object, kind: Kind) -> bytes:
-        """The JSON of the last state of an object."""
+        """The JSON of a deleted object's last state."""
         if self._gone[0] is not obj:
             self._gone = obj, self._typed(self._text(obj, kind.schema), kind)
         return self._gone[1]

@@ -1,4 +1,4 @@
-"""Media types: which form of an answer a client accepts, and what it says its body is.
+"""Content negotiation: the Accept and Content-Type headers.
 
 Upstream: apiserver/pkg/endpoints/handlers/negotiation/negotiate.go, go-restful's Produces (the first gate, which looks at names only)
 and munnerz/goautoneg.
@@ -11,7 +11,7 @@ from kubesim.api.errors import ApiError
 
 JSON, YAML, PROTOBUF = "application/json", "application/yaml", "application/vnd.kubernetes.protobuf"
 OFFERED = (JSON, YAML, PROTOBUF)
-WITHOUT_MESSAGES = (JSON, YAML)  # what a custom resource is offered in; its tables and metadata have messages
+WITHOUT_MESSAGES = (JSON, YAML)  # custom resources lack protobuf, except as tables and metadata
 META_GROUP = "meta.k8s.io"
 TABLE, PARTIAL, PARTIAL_LIST = "Table", "PartialObjectMetadata", "PartialObjectMetadataList"
 TRANSFORMS = (TABLE, PARTIAL, PARTIAL_LIST)
@@ -20,7 +20,7 @@ DISCOVERY_GROUP, DISCOVERY_LIST = "apidiscovery.k8s.io", "APIGroupDiscoveryList"
 
 
 class Form(NamedTuple):
-    """The form of an answer: the encoding, and the kind of ``meta.k8s.io`` that is asked for instead of the object itself."""
+    """A response representation: the encoding, and an optional ``meta.k8s.io`` kind (such as Table) in place of the object."""
 
     media: str = JSON
     transform: str = ""  # "Table", "PartialObjectMetadata", ..., or ""
@@ -62,7 +62,7 @@ def parse_accept(header: str) -> tuple[Clause, ...]:
 
 
 def passes_first_gate(header: str, offered: tuple[str, ...] = OFFERED) -> bool:
-    """Whether any name in the header is offered by name, parameters aside: what go-restful asks before any handler runs."""
+    """go-restful's check before any handler runs: whether Accept names an offered media type, ignoring parameters."""
     if not header:
         return True
     return any(part.partition(";")[0].strip() in ("*/*", *offered) for part in header.split(","))
@@ -72,9 +72,7 @@ def passes_first_gate(header: str, offered: tuple[str, ...] = OFFERED) -> bool:
 def negotiate(
     header: str, offered: tuple[str, ...] = OFFERED, transforms: tuple[str, ...] = TRANSFORMS, plain: tuple[str, ...] = ()
 ) -> Form | None:
-    """The form that the first acceptable clause asks for; None when there is none (406). ``plain``: what an object itself is offered in,
-    when that is less.
-    """
+    """The representation for the first acceptable clause, or None (406). ``plain`` limits the media types of the object itself."""
     if not header:
         return Form(offered[0])
     for clause in parse_accept(header):
@@ -102,13 +100,13 @@ def content_type_of(header: str) -> str:
 
 
 def not_acceptable_gate() -> ApiError:
-    """406 of the first gate."""
+    """406 from go-restful's Accept check."""
     message = f"406: Not Acceptable\n\nAvailable representations: {', '.join(OFFERED)}"
     return ApiError(406, "NotAcceptable", message, {})
 
 
 def not_acceptable(offered: tuple[str, ...] = OFFERED) -> ApiError:
-    """406 of the negotiation proper."""
+    """406 from the handler's content negotiation."""
     return ApiError(406, "NotAcceptable", f"only the following media types are accepted: {', '.join(offered)}")
 
 

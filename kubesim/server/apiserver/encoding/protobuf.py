@@ -1,4 +1,4 @@
-"""Whole bodies in protobuf: the magic, the envelope with the type, and the frames of a watch stream."""
+"""The Kubernetes protobuf wire format: the magic prefix, the envelope with the type, and watch stream framing."""
 
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds import KINDS
@@ -63,7 +63,7 @@ def watch_frame(type_: str, obj: Object) -> bytes:
 
 
 def decode(body: bytes, api_version: str = "", wanted: str = "") -> Object:
-    """The object of a body, with its type: ``wanted`` where it names none. Raises ApiError 400 when it is broken or of no known type."""
+    """Decode a body, using type ``wanted`` if it declares none. Raises ApiError 400 if it is malformed or of an unknown type."""
     kind = version = ""
     try:
         if not body.startswith(MAGIC):

@@ -1,4 +1,4 @@
-"""The other shapes of an answer: Table rows for people, PartialObjectMetadata for those who need no more. Pure.
+"""The Table and PartialObjectMetadata representations of a response.
 
 Upstream: apiserver/pkg/endpoints/handlers/response.go (transformObject, asTable, asPartialObjectMetadata) and
 apiextensions' and printers' table generators.
@@ -17,7 +17,7 @@ INCLUDES = ("", "None", "Metadata", "Object")
 
 
 def check_include(include: str) -> None:
-    """Raise 400 for a value of ``includeObject`` that means nothing."""
+    """Raise 400 for an invalid ``includeObject``."""
     if include not in INCLUDES:
         raise bad_request(
             f'Unable to convert to Table as requested: includeObject: Invalid value: "{include}": '
@@ -26,7 +26,7 @@ def check_include(include: str) -> None:
 
 
 def go_kind(kind: Kind, is_list: bool) -> str:
-    """The internal Go type, as two messages of the negotiation show it."""
+    """The name of the internal Go type, which two negotiation errors include."""
     group = kind.group.partition(".")[0] or "core"
     return f"*{group}.{kind.kind}{'List' if is_list else ''}"
 
@@ -37,7 +37,7 @@ def partial(obj: Object, version: str = "v1", kind: Kind | None = None) -> Objec
 
 
 def _internal_metadata(metadata: Object, kind: Kind | None) -> Object:
-    """Metadata without the annotations that are fields of the internal type, of which upstream makes these answers."""
+    """Metadata without the annotations that are fields of the internal type, from which upstream builds these responses."""
     annotations = metadata.get("annotations")
     if kind is None or not kind.field_annotations or not annotations or annotations.keys().isdisjoint(kind.field_annotations):
         return metadata
@@ -47,7 +47,7 @@ def _internal_metadata(metadata: Object, kind: Kind | None) -> Object:
 
 
 def partial_answer(answer: Object, kind: Kind, form: Form, is_list: bool) -> Object:
-    """An object or a list as PartialObjectMetadata(List). Raises 406 when the one was asked for and it is the other."""
+    """An object or list as PartialObjectMetadata(List). Raises 406 if a list is requested as a single object, or the reverse."""
     if form.transform == PARTIAL:
         if is_list:
             raise _refused(f"you requested PartialObjectMetadata, but the requested object is a list ({go_kind(kind, True)})")
@@ -63,7 +63,7 @@ def _refused(message: str) -> ApiError:
 
 
 def column_definitions(columns: Sequence[Column]) -> list[Object]:
-    """The heads of a table."""
+    """The column definitions of a Table."""
     return [
         {
             "name": column.name,
@@ -93,7 +93,7 @@ def row(obj: Object, columns: Sequence[Column], now_ns: int, include: str, versi
     return found
 
 
-_COMPLETED = {  # the condition of a Pod's row that is over
+_COMPLETED = {  # the row condition of a finished Pod
     "Succeeded": {"type": "Completed", "status": "True", "reason": "Succeeded", "message": "The pod has completed successfully."},
     "Failed": {"type": "Completed", "status": "True", "reason": "Failed", "message": "The pod failed."},
 }

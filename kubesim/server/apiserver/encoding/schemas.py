@@ -1,4 +1,4 @@
-"""The definitions of what is sent or answered but not stored, by apiVersion and kind."""
+"""The schemas of request and response types that are not stored, by apiVersion and kind."""
 
 SCHEMAS = {
     ("v1", "Status"): "io.k8s.apimachinery.pkg.apis.meta.v1.Status",

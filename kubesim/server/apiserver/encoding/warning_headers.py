@@ -1,4 +1,4 @@
-"""Warning headers, within what upstream sends: texts without control characters, and shorter ones when they are many.
+"""Warning headers with upstream's limits: no control characters, and truncation when the total is too long.
 
 Upstream: apiserver/pkg/endpoints/filters/warning.go, NewWarningHeader of apimachinery/pkg/util/net.
 """
@@ -6,13 +6,13 @@ Upstream: apiserver/pkg/endpoints/filters/warning.go, NewWarningHeader of apimac
 import re
 from collections.abc import Sequence
 
-TOTAL_CHARACTERS_MAX = 4096  # beyond it each text is cut
+TOTAL_CHARACTERS_MAX = 4096  # above this, each warning is truncated
 TEXT_CHARACTERS_MAX = 256
-_UNSENDABLE = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")  # control characters, and halves that are no text
+_UNSENDABLE = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")  # control characters and lone surrogates
 
 
 def warning_headers(texts: Sequence[str]) -> list[tuple[str, str]]:
-    """A header for each text that can be sent."""
+    """A header for each valid warning."""
     sent = [text for text in texts if not _UNSENDABLE.search(text)]
     if sum(map(len, sent)) > TOTAL_CHARACTERS_MAX:
         sent = [text[:TEXT_CHARACTERS_MAX] for text in sent]

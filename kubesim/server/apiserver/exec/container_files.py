@@ -1,7 +1,7 @@
-"""What a process in a container would see: environment variables, and the files of its volumes, of /etc and of earlier commands.
+"""The environment and filesystem of a simulated container: its volumes, /etc, and files written by earlier commands.
 
-ConfigMaps, Secrets, projected and downward-API volumes are read as they are now, an emptyDir as the model writes it. What a command
-writes is kept beside that, in the volume or the container that it was written to, as long as the Pod is there.
+ConfigMap, Secret, projected and downward API volumes show their current content; an emptyDir shows what the container model writes. Files
+that commands write are overlaid on their volume or container for the lifetime of the Pod.
 
 Upstream: pkg/kubelet/kubelet_pods.go, pkg/volume/{configmap,secret,projected,downwardapi}, pkg/fieldpath.
 """
@@ -35,7 +35,7 @@ class Written:
         self._is_there = is_there  # whether there is a Pod of this uid
 
     def put(self, key: Key, data: bytes | None) -> bool:
-        """Keep a file; False when there is no room left."""
+        """Store a file. Returns False if the storage limit is reached."""
         for uid in {uid for uid, _, _ in self.files}:
             if not self._is_there(uid):
                 self.files = {each: value for each, value in self.files.items() if each[0] != uid}
@@ -98,7 +98,7 @@ class Files:
         return found - set(files)
 
     def write(self, path: str, data: bytes | None) -> str:
-        """Write or remove (None) a file; returns why that cannot be, or ""."""
+        """Write a file, or remove it with None. Returns an error message, or ""."""
         for mount in self.container.get("volumeMounts") or ():
             root, volume = posixpath.normpath(mount["mountPath"]), self._volumes.get(mount["name"], {})
             if path.startswith(f"{root}/") and (mount.get("readOnly") or not volume.keys() & WRITABLE):
@@ -170,7 +170,7 @@ class Files:
         return "\n".join(f'{key}="{text}"' for key, text in sorted(value.items())) if isinstance(value, dict) else str(value)
 
     def environment(self) -> dict[str, str]:
-        """The environment variables, references to earlier ones filled in."""
+        """The environment variables, with references to earlier ones expanded."""
         found = {"PATH": PATH, "HOSTNAME": self.pod["spec"].get("hostname") or self.pod["metadata"]["name"]}
         for source in self.container.get("envFrom") or ():
             for kind in ("configMap", "secret"):

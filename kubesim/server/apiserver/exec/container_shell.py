@@ -1,7 +1,6 @@
 """The shell of a simulated container: argument lists as exec sends them, and scripts of ``sh``.
 
-It knows pipes, ``;``, ``&&``, ``||``, redirections, quotes and variables; what it does not know (loops, ``$(...)``) is a syntax
-error.
+It supports pipes, ``;``, ``&&``, ``||``, redirections, quotes and variables. Anything else (loops, ``$(...)``) is a syntax error.
 """
 
 import re
@@ -178,7 +177,7 @@ class Shell(Session):
 
 
 def _tokens(text: str) -> list[tuple[bool, str]] | None:
-    """(is an operator, text) of each token; None for what this shell does not know."""
+    """Split a script into (is_operator, text) tokens. Returns None for unsupported syntax."""
     found: list[tuple[bool, str]] = []
     at = 0
     while at < len(text):

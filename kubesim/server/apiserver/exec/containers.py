@@ -1,7 +1,7 @@
-"""What containers say to whoever asks: their logs, and a shell, from the model of the kubelets.
+"""Container logs and shells, backed by the simulated kubelets.
 
-Nothing is executed: a container is a model, so the shell (``container_shell.py``) knows a handful of programs (``programs.py``) over the
-files and variables that follow from the Pod (``container_files.py``), and says of any other that it is not found.
+No real process runs. The shell (``container_shell.py``) emulates a few programs (``programs.py``) on the files and variables derived from
+the Pod (``container_files.py``). Any other program is "not found".
 
 Upstream: pkg/registry/core/pod/strategy.go (LogLocation), kubelet/server.
 """
@@ -20,7 +20,7 @@ from kubesim.types import Object
 
 
 class Containers:
-    """Reads containers of an apiserver's Pods; without kubelets every answer is that nobody is there."""
+    """Access to the containers of an apiserver's Pods. Without simulated kubelets, all of them are unreachable."""
 
     def __init__(self, server: ApiServer, kubelets: Kubelets | None) -> None:
         self._server = server
@@ -28,7 +28,7 @@ class Containers:
         self._written = Written(lambda uid: any(pod["metadata"]["uid"] == uid for pod in server.peek_all("pods")))
 
     def find(self, namespace: str, name: str, container: str) -> tuple[Object, str]:
-        """The Pod and the container that is meant. Raises ApiError 404 or 400."""
+        """The Pod and container that a request selects. Raises ApiError 404 or 400."""
         pod = self._server.get("pods", namespace, name)
         spec = pod["spec"]
         names = [each["name"] for group in ("initContainers", "containers", "ephemeralContainers") for each in spec.get(group) or ()]
@@ -45,7 +45,7 @@ class Containers:
         raise bad_request(f"a container name must be specified for pod {name}, choose one of: [{' '.join(mains)}]")
 
     def locate(self, pod: Object) -> Object:
-        """The node of a Pod. Raises what upstream says when it has none, or one that nobody knows how to reach."""
+        """The Node of a Pod. Raises upstream's error if the Pod is unscheduled or the Node has no usable address."""
         name = pod["spec"].get("nodeName")
         if not name:
             raise bad_request(f"pod {pod['metadata']['name']} does not have a host assigned")
@@ -56,7 +56,7 @@ class Containers:
         return node
 
     def check_node(self, pod: Object) -> None:
-        """Raise what upstream says when the kubelet of a Pod cannot be reached."""
+        """Raise upstream's error if the Pod's kubelet is unreachable."""
         node = self.locate(pod)
         if self._kubelets is None:
             host = node["status"]["addresses"][0]["address"]
@@ -64,15 +64,15 @@ class Containers:
             raise ApiError(500, "", message)
 
     def is_unbound(self, namespace: str, name: str, container: str) -> bool:
-        """Whether a Pod has no node yet: its log is no content. Raises ApiError 404 or 400."""
+        """Whether a Pod is unscheduled, in which case a log request returns No Content. Raises ApiError 404 or 400."""
         return not self.find(namespace, name, container)[0]["spec"].get("nodeName")
 
     def forward(self, namespace: str, name: str) -> None:
-        """Raise why nothing can be forwarded to a Pod."""
+        """Raise upstream's error for an invalid port-forward target."""
         self.check_node(self._server.get("pods", namespace, name))
 
     def proxy(self, resource: str, namespace: str, name: str) -> None:
-        """Raise why nothing can be proxied to a Pod, a node or a service, where upstream would say so, too."""
+        """Raise upstream's error for an invalid Pod, Node or Service proxy target."""
         scheme_and_name = name.split(":")
         base = scheme_and_name[1] if len(scheme_and_name) == 3 else scheme_and_name[0]
         found = self._server.get(resource, "" if resource == "nodes" else namespace, base)
@@ -89,7 +89,7 @@ class Containers:
                 raise not_found("services", base)
 
     def lines(self, namespace: str, name: str, container: str, previous: bool = False) -> list[Line]:
-        """All lines that a container has printed in its present life, or in the one before. Raises ApiError 400, 404 or 500."""
+        """All log lines of a container's current or previous instance. Raises ApiError 400, 404 or 500."""
         pod, chosen = self.find(namespace, name, container)
         if not pod["spec"].get("nodeName"):
             return []
@@ -114,7 +114,7 @@ class Containers:
         return [line for line in lines if parse_time(last["startedAt"]) <= line.time_ns < end_ns]
 
     def log(self, namespace: str, name: str, query: Mapping[str, str], after: int = 0) -> tuple[str, int]:
-        """The text of a log from the line ``after`` on, whatever ``limitBytes`` says, and how many lines there are. Raises ApiError."""
+        """The log from line ``after`` on, ignoring ``limitBytes``, and the number of lines. Raises ApiError."""
         lines = self.lines(namespace, name, query.get("container", ""), query.get("previous") in ("true", "1"))
         count = len(lines)
         chosen = lines[after:]
@@ -162,13 +162,13 @@ class Containers:
 
 
 def check_addresses(node: Object) -> None:
-    """Raise 500 for a node that nobody knows how to reach."""
+    """Raise 500 for a Node without a usable address."""
     if not (node.get("status") or {}).get("addresses"):
         raise ApiError(500, "", "no preferred addresses found; known addresses: []")
 
 
 def check_log_options(name: str, query: Mapping[str, str]) -> None:
-    """Raise 422 for numbers of a log request that cannot be."""
+    """Raise 422 for out-of-range numeric log options."""
     errors = []
     for option, least, words in (
         ("tailLines", 0, "must be greater than or equal to 0"),
@@ -183,7 +183,7 @@ def check_log_options(name: str, query: Mapping[str, str]) -> None:
 
 
 def number(query: Mapping[str, str], name: str) -> int:
-    """An option of a log request. Raises ApiError 400."""
+    """Parse a numeric log option. Raises ApiError 400."""
     text = query[name]
     if not text.isdecimal():
         raise bad_request(f'unable to decode query as PodLogOptions: {name}: strconv.ParseInt: parsing "{text}": invalid syntax')

@@ -1,5 +1,6 @@
-"""The programs that a container of the simulation has: enough to look at its files and environment, to write a file, and for
-``kubectl cp``. A directory is there when a file is in it. Pure: files and environment are given.
+"""The programs of a simulated container: enough to inspect files and environment, write a file, and run ``kubectl cp``.
+
+A directory exists if it contains a file. There is no I/O: the caller supplies the files and the environment.
 """
 
 import io
@@ -16,7 +17,7 @@ LINES = 10  # of head and tail
 
 
 class Outcome(NamedTuple):
-    """What a command printed and how it ended."""
+    """The output and exit status of a command."""
 
     stdout: bytes = b""
     stderr: bytes = b""
@@ -24,12 +25,12 @@ class Outcome(NamedTuple):
 
 
 def failure(text: str, code: int = FAILED) -> Outcome:
-    """An outcome that is only a complaint."""
+    """A failed outcome with only an error message."""
     return Outcome(b"", f"{text}\n".encode(), code)
 
 
 class Session:
-    """What lasts from one command to the next: directory, variables, the last exit status."""
+    """Shell state between commands: working directory, variables and the last exit status."""
 
     def __init__(self, files: Files, now_text: str) -> None:
         self.files = files
@@ -40,7 +41,7 @@ class Session:
         self.has_ended = False
 
     def path(self, text: str) -> str:
-        """The absolute path that an argument means."""
+        """Resolve an argument to an absolute path."""
         return posixpath.normpath(posixpath.join(self.directory, text)).replace("//", "/")
 
 

@@ -1,6 +1,7 @@
-"""A connection that has become SPDY, for clients that do not run commands over websockets: kubectl before 1.31, and whoever falls back.
+"""SPDY sessions, for clients that do not use WebSockets for exec: kubectl before 1.31, and clients that fall back.
 
-The application sees a websocket: each stream of the client is one of its channels, an end of the input its message of closing.
+The application sees a WebSocket: each SPDY stream maps to a channel, and the end of stdin maps to that channel's close message.
+
 Upstream: kubelet/pkg/cri/streaming/remotecommand/httpstream.go.
 """
 
@@ -19,7 +20,7 @@ UPGRADE = b"spdy/3.1"
 VERSION_HEADER = b"x-stream-protocol-version"
 CHANNELS = {"stdin": STDIN, "stdout": STDOUT, "stderr": STDERR, "error": ERROR, "resize": RESIZE}
 STREAMS_SECONDS_MAX = 30.0  # for the client to open its streams
-CLOSE_SECONDS_MAX = 10.0  # for the client to take what is under way
+CLOSE_SECONDS_MAX = 10.0  # for the client to read the remaining output
 QUEUE_MAX = 64
 Message = MutableMapping[str, Any]
 
@@ -31,7 +32,7 @@ class SpdySession(asyncio.Protocol):
         versions = [value.decode("latin-1") for name, value in scope["headers"] if name == VERSION_HEADER]
         protocols = [each.strip() for value in versions for each in value.split(",")]
         self.scope = {**scope, "type": "websocket", "subprotocols": protocols, "kubesim.spdy": True}
-        self.transport = transport  # as all connections have, so that the server can end them
+        self.transport = transport  # the server closes connections through this attribute
         self._connections = connections
         self._frames = Frames()
         self._streams: dict[int, int] = {}  # channel -> stream
@@ -46,13 +47,13 @@ class SpdySession(asyncio.Protocol):
         transport.set_protocol(self)
 
     def start(self, app: Callable[..., Coroutine[Any, Any, None]], loop: asyncio.AbstractEventLoop) -> "asyncio.Task[None]":
-        """Let the application serve it."""
+        """Start the ASGI application for this session."""
         return loop.create_task(app(self.scope, self._receive, self._send))
 
-    # -- what the transport tells --
+    # -- transport callbacks --
 
     def data_received(self, data: bytes) -> None:
-        """Take what the client sends."""
+        """Handle bytes from the client."""
         try:
             for event in self._frames.receive(data):
                 if isinstance(event, Opened):
@@ -101,7 +102,7 @@ class SpdySession(asyncio.Protocol):
         """The server stops."""
         self.transport.close()
 
-    # -- what the application asks --
+    # -- ASGI interface --
 
     async def _receive(self) -> Message:
         message = await self._received.get()
@@ -137,7 +138,7 @@ class SpdySession(asyncio.Protocol):
 
 
 def _channels(query: str) -> set[int]:
-    """The streams that a client will open, by what it asks for."""
+    """The streams that the client will open, given its request options."""
     asked = {name: is_true(values[-1]) for name, values in parse_qs(query).items()}
     has_terminal = asked.get("tty", False)
     wanted = {ERROR} | {CHANNELS[name] for name in ("stdin", "stdout", "stderr") if asked.get(name)}

@@ -1,4 +1,4 @@
-"""Logs, exec and attach over the connection: a text that goes on, and the channels of a websocket. Port-forward is refused.
+"""Log streaming, and exec and attach over WebSocket channels. Port-forward is not supported.
 
 The websocket protocols are v4 and v5.channel.k8s.io: the first byte of a message is its channel. Upstream:
 apimachinery/pkg/util/remotecommand, kubelet/pkg/cri/streaming.
@@ -31,7 +31,7 @@ Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 
 class Feed(NamedTuple):
-    """An answer that goes on until it is over; without a content type it has all ``headers`` that it needs."""
+    """A streaming response. If it has no content type, ``headers`` is complete."""
 
     chunks: AsyncIterator[bytes]
     content_type: str = TEXT
@@ -40,7 +40,7 @@ class Feed(NamedTuple):
 
 
 class Streams:
-    """Answers the calls for subresources that are streams."""
+    """Handles the streaming subresources."""
 
     def __init__(self, containers: Containers, wake: Callable[[], object], is_stopping: Callable[[], bool]) -> None:
         self._containers = containers
@@ -58,7 +58,7 @@ class Streams:
         return Feed(_limited(pieces, number(call.query, "limitBytes")) if call.query.get("limitBytes") else pieces)
 
     async def _pieces(self, call: Call, text: str, count: int, follows: bool) -> AsyncIterator[bytes]:
-        """What a container has printed, and what it prints as long as it is followed."""
+        """Yield a container's existing log, then new output while it is followed."""
         target = call.target
         yield text.encode()
         container = call.query.get("container", "")
@@ -76,7 +76,7 @@ class Streams:
             self._wake()
 
     def refuse(self, call: Call) -> ApiError:
-        """Why a stream cannot be had over a plain request. Raises what is wrong before that."""
+        """The error for a streaming request without an upgrade. An invalid target raises its error first."""
         target = call.target
         if target.subresource == "proxy":
             self._containers.proxy(target.resource, target.namespace, target.name)
@@ -114,7 +114,7 @@ class Streams:
         await send({"type": "websocket.close", "code": 1000})
 
     async def _execute(self, call: Call, options: Options, receive: Receive, send: Send) -> dict[str, Any]:
-        """Run a command, or the lines of a session; returns how it ended. Raises ApiError."""
+        """Run a command or an interactive session, and return how it ended. Raises ApiError."""
         target, commands = call.target, options.get("command") or []
         shell = self._containers.shell(target.namespace, target.name, options.get("container", ""))
         has_terminal = bool(options.get("tty"))
@@ -122,7 +122,7 @@ class Streams:
 
         async def tell(outcome: Outcome) -> None:
             for channel, data in ((STDOUT, outcome.stdout), (STDERR, outcome.stderr)):
-                if data and has_terminal:  # which has one channel, and wants both ends of a line
+                if data and has_terminal:  # a TTY has one output channel and needs CRLF
                     channel, data = STDOUT, data.replace(b"\n", b"\r\n")
                 for start in range(0, len(data), MESSAGE_BYTES_MAX):
                     await send({"type": "websocket.send", "bytes": bytes((channel,)) + data[start : start + MESSAGE_BYTES_MAX]})
@@ -140,7 +140,7 @@ class Streams:
             self._wake()
             await tell(terminal.take(data))
         if not has_terminal and not shell.has_ended:
-            await tell(terminal.take(b"\n"))  # a last line without an end
+            await tell(terminal.take(b"\n"))  # a last line without a newline
         return _ending(shell.code)
 
     async def _attach(self, call: Call, options: Options, receive: Receive, send: Send) -> None:
@@ -172,7 +172,7 @@ async def _limited(pieces: AsyncIterator[bytes], size_max: int) -> AsyncIterator
 
 
 def no_forwarding() -> ApiError:
-    """501 of port-forward and proxies: there is nothing behind a simulated port."""
+    """501 for port-forward and proxy: nothing listens on a simulated port."""
     message = "kubesim simulates containers: no program listens behind their ports, so that nothing can be forwarded to them"
     return ApiError(501, "NotImplemented", message)
 

@@ -1,4 +1,4 @@
-"""The lines of a shell session as they are typed: echo and corrections on a terminal, plain lines without one."""
+"""Line input for a shell session: with echo and line editing on a TTY, plain lines otherwise."""
 
 import codecs
 
@@ -9,7 +9,7 @@ END, INTERRUPT, RUBOUTS = "\x04", "\x03", ("\x7f", "\b")
 
 
 class Terminal:
-    """Feeds a shell. ``has_echo``: a terminal, whose client shows nothing by itself."""
+    """Feeds input to a shell. ``has_echo`` is set for a TTY, whose client does not echo locally."""
 
     def __init__(self, shell: Shell, has_echo: bool) -> None:
         self._shell = shell
@@ -22,7 +22,7 @@ class Terminal:
         return f"{self._shell.directory} # ".encode() if self._has_echo else b""
 
     def take(self, data: bytes) -> Outcome:
-        """Take what was typed; returns what is to be shown."""
+        """Process input and return the output to display."""
         stdout, stderr = b"", b""
         for character in self._decoder.decode(data):
             if character in "\r\n":

@@ -1,4 +1,4 @@
-"""A link in the chain of those that answer the apiserver's webhook calls."""
+"""A base class for chaining handlers of the apiserver's webhook calls."""
 
 from typing import Any
 
@@ -7,7 +7,7 @@ from kubesim.apiserver.server import ApiServer
 
 
 class Interposed:
-    """Takes the place of ``server.outside`` until ``close``. A subclass answers some calls, and passes the rest to ``others``."""
+    """Replaces ``server.outside`` until ``close``. A subclass handles some calls and delegates the rest to ``others``."""
 
     def __init__(self, server: ApiServer) -> None:
         self.others: Outside = server.outside
@@ -19,11 +19,11 @@ class Interposed:
 
     @property
     def functions(self) -> Callables:
-        """The Python functions that answer."""
+        """The registered Python handlers."""
         return self.others.functions
 
     def knows(self, question: Question) -> bool:
-        """Whether a Python function answers."""
+        """Whether a Python handler serves this request."""
         return self.others.knows(question)
 
     def close(self) -> None:

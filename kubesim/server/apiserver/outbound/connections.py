@@ -1,6 +1,6 @@
 """Outbound HTTP/1.1 over h11, with one connection per request. The response is streamed or read whole.
 
-What goes wrong is told in Go's words, for it becomes part of what the client of the apiserver reads. Upstream: net/http.
+Errors use Go's messages, because they appear in the API errors that clients see.
 """
 
 import re
@@ -24,7 +24,7 @@ NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME
 CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]*-----END CERTIFICATE-----")
 READ_BYTES = 65_536
 X509 = "tls: failed to verify certificate: x509"
-UNTRUSTED = frozenset((18, 19, 20, 21))  # OpenSSL's verify codes: self-signed, or no way to an authority that is trusted
+UNTRUSTED = frozenset((18, 19, 20, 21))  # OpenSSL verify codes: self-signed, or no chain to a trusted CA
 EXPIRED, NOT_YET, OTHER_NAME, OTHER_ADDRESS = 10, 9, 62, 64
 FAILURES = (OSError, ssl.SSLError, h11.ProtocolError, ValueError)  # what an exchange raises
 Headers = Sequence[tuple[str, str]]
@@ -45,7 +45,7 @@ class Exchange(NamedTuple):
 
 
 class Received(NamedTuple):
-    """A whole answer."""
+    """A complete response."""
 
     status: int
     headers: Headers
@@ -53,7 +53,7 @@ class Received(NamedTuple):
 
 
 class Incoming:
-    """An answer whose head is there. Whoever has it closes it."""
+    """A streaming response whose headers have arrived. The caller must close it."""
 
     def __init__(self, connection: h11.Connection, reader: StreamReader, writer: StreamWriter) -> None:
         self.status = 0
@@ -64,7 +64,7 @@ class Incoming:
         self._writer = writer
 
     async def begin(self) -> None:
-        """Read the head. Raises one of FAILURES."""
+        """Read the status line and headers. Raises one of FAILURES."""
         while True:
             event = await self._next()
             if isinstance(event, h11.Response):
@@ -90,7 +90,7 @@ class Incoming:
                 return
 
     def close(self) -> None:
-        """Hang up. Who is still talking would not hear a polite end for a while."""
+        """Close the connection. An unfinished response is aborted, because a peer that is still sending would notice a close late."""
         if self._is_over:
             self._writer.close()
         else:
@@ -99,7 +99,7 @@ class Incoming:
 
 @lru_cache(maxsize=256)
 def trusting(authority: bytes, is_insecure: bool = False, pair: tuple[str, str] | None = None, checks_time: bool = True) -> ssl.SSLContext:
-    """TLS that trusts the given certificates (PEM), those of the system, or anybody; ``pair`` are the files of a client's certificate.
+    """A TLS context that trusts a PEM bundle, the system CAs, or any server. ``pair`` is the client's certificate and key files.
 
     As in Go, any certificate of the bundle is an anchor, and the host is never matched against the common name. Raises ValueError.
     """
@@ -134,7 +134,7 @@ async def dialled(asked: Exchange) -> tuple[StreamReader, StreamWriter]:
 
 
 async def opened(asked: Exchange) -> Incoming:
-    """Send a request on a connection of its own and read the head of the answer. Raises one of FAILURES."""
+    """Send a request on a new connection and read the response headers. Raises one of FAILURES."""
     reader, writer = await dialled(asked)
     try:
         connection = h11.Connection(h11.CLIENT, HEADER_BYTES_MAX)
@@ -157,7 +157,7 @@ async def opened(asked: Exchange) -> Incoming:
 
 
 async def exchange(asked: Exchange) -> Received:
-    """Send a request, follow redirects, and read the whole answer. Raises one of FAILURES, ValueError for one that is too long."""
+    """Send a request, follow redirects and read the full response. Raises one of FAILURES, or ValueError if it is too long."""
     for _ in range(REDIRECTS_MAX):
         received = await _exchange_once(asked)
         location = dict(received.headers).get("location")
@@ -195,7 +195,7 @@ async def _exchange_once(asked: Exchange) -> Received:
 
 
 def go_words(error: Exception, url: str, server_name: str = "") -> str:
-    """How Go words a connection that failed; ``server_name`` is whose certificate was expected, if not that of the URL's host."""
+    """Go's message for a connection error. ``server_name`` is the expected certificate name, if it differs from the URL's host."""
     host, port = address_of(url)
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in UNTRUSTED:

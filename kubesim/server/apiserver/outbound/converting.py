@@ -1,6 +1,7 @@
-"""The events of a watch on their way through a conversion webhook: converted in order, many at once, sent when the answer is there.
+"""Convert watch events through a conversion webhook, in order and in batches.
 
-While an answer is awaited, what comes meanwhile is gathered for the next question. What cannot be converted ends the stream.
+Events that arrive during a webhook request form the next batch. A conversion failure ends the watch.
+
 Upstream: storage/etcd3/watcher.go (an event that cannot be decoded is an error event, and the last).
 """
 
@@ -14,12 +15,12 @@ from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.types import Object
 
 Event = tuple[str, Object]  # type, object as stored
-Shown = tuple[str, Object, Object | None]  # and as it is shown, None for what is not converted
+Shown = tuple[str, Object, Object | None]  # plus the converted object, or None if it needs no conversion
 WITHOUT = ("BOOKMARK", "ERROR")
 
 
 class Converting:
-    """What one stream has on its way; ``on_ready`` is called when an answer has come later."""
+    """The conversion queue of one watch. ``on_ready`` is called when an asynchronous response arrives."""
 
     def __init__(self, server: ApiServer, view: Converted, on_ready: Callable[[], object]) -> None:
         self._server = server
@@ -28,15 +29,15 @@ class Converting:
         self._waiting: list[Event] = []
         self._asked: list[Event] = []
         self._done: list[Shown] = []
-        self._is_ending = False  # an error is on its way: nothing comes after it
+        self._is_ending = False  # an error is queued, and no events may follow it
 
     @property
     def is_busy(self) -> bool:
-        """Whether something is on its way."""
+        """Whether a conversion is in flight."""
         return bool(self._asked or self._done)
 
     def through(self, events: Sequence[Event]) -> list[Shown]:
-        """Send events on their way; those that have arrived, in order."""
+        """Queue events for conversion, and return those that are already converted, in order."""
         if not self._is_ending:
             self._waiting += events
             self._is_ending = any(type_ == "ERROR" for type_, _ in events)

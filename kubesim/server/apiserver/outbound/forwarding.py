@@ -1,7 +1,7 @@
-"""Requests that are handed on to aggregated APIs as they came, and their answers, streams included.
+"""Proxy requests to aggregated API servers and stream their responses back.
 
-The backend is told who asks in the headers of a front proxy, on a connection with the front proxy's certificate; what belongs to the
-client's own connection or proves its identity stays here.
+The user's identity is sent in front-proxy headers, authenticated by the front-proxy client certificate. Hop-by-hop headers and the client's
+credentials are not forwarded.
 
 Upstream: kube-aggregator/pkg/apiserver/handler_proxy.go, net/http/httputil.ReverseProxy.
 """
@@ -45,7 +45,7 @@ def question_of(call: Call, backend: Backend, server: ApiServer) -> Question | N
 
 
 async def forward(call: Call, backend: Backend, server: ApiServer) -> Answer | Feed:
-    """Hand a call on to the backend of its group version. What goes wrong on the way is upstream's plain text."""
+    """Proxy a call to the backend of its group version. Proxy failures produce upstream's plain-text errors."""
     question, outside = question_of(call, backend, server), cast(HttpHooks, server.outside)
     if question is None:
         return _unavailable("service unavailable")
@@ -67,7 +67,7 @@ async def forward(call: Call, backend: Backend, server: ApiServer) -> Answer | F
 async def forward_socket(
     call: Call, backend: Backend, server: ApiServer, protocols: Sequence[str], receive: Receive, send: Send
 ) -> Answer | None:
-    """Hand a websocket on, and serve it to its end; returns why it cannot be, before anything is sent."""
+    """Proxy a WebSocket until it closes. If it cannot be opened, return the error before anything is sent."""
     question = question_of(call, backend, server)
     if question is None or server.outside.knows(question):
         return _unavailable("service unavailable")
@@ -81,7 +81,7 @@ async def forward_socket(
 
 
 async def _asked(question: Question, outside: Outside) -> Answer:
-    """The answer of a Python function. It gets and gives documents, so nothing can be watched."""
+    """The response of a Python handler. Handlers exchange whole documents, so they cannot serve watches."""
     answered: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
     try:
         body = None if question.body is None else orjson.loads(question.body)
@@ -105,13 +105,13 @@ async def _body(incoming: Incoming) -> AsyncIterator[bytes]:
 
 
 def kept(headers: Headers) -> Headers:
-    """The headers that are not about one connection only."""
+    """The headers without the hop-by-hop ones."""
     named = {name.strip().lower() for key, value in headers if key.lower() == "connection" for name in value.split(",")}
     return [(name, value) for name, value in headers if name.lower() not in HOP_BY_HOP and name.lower() not in named]
 
 
 def request_headers(call: Call) -> Headers:
-    """The headers of a call that the backend gets, beside those that say who asks."""
+    """The request headers to forward, excluding the identity headers."""
     found = [(name, value) for name, value in kept(call.header_list) if name not in OWN and not name.startswith(OWN_PREFIXES)]
     passed = [value for name, value in call.header_list if name == "x-forwarded-for"]
     return [*found, ("X-Forwarded-For", ", ".join([*passed, call.client]))] if call.client else found

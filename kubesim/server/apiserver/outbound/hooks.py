@@ -1,7 +1,7 @@
-"""The answers from outside that ``kubesim serve`` gives its apiserver: webhooks and aggregated APIs over HTTP.
+"""The HTTP client with which ``kubesim serve`` calls webhooks and aggregated APIs.
 
-A Service is dialled where its traffic would end up: the address in its annotation ``kubesim.dev/address`` (a simulated Pod listens
-nowhere), the external name of one that has one, else an endpoint. Python functions can answer in place of a server, as in process.
+A Service resolves to its ``kubesim.dev/address`` annotation (simulated Pods do not listen), else to its external name, else to an endpoint.
+Python handlers can replace a remote server, as in an in-process cluster.
 
 Upstream: apiserver/pkg/util/webhook/client.go, kube-aggregator/pkg/apiserver/resolvers.go, client-go/transport (the front proxy's headers).
 """
@@ -20,18 +20,18 @@ from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.outbound.connections import Dial, Exchange, Headers, address_of, exchange, go_words, trusting
 from kubesim.server.apiserver.outbound.dialer import Dialer
 
-HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # that a header's name may have beside letters and digits
+HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # allowed in a header name besides letters and digits
 
 
 class Unresolved(ValueError):
-    """A Service that leads nowhere."""
+    """A Service that resolves to no address."""
 
 
 class HttpHooks:
-    """Asks over HTTP. ``wake`` brings the kernel's time up to date before an answer is taken in.
+    """Sends webhook requests over HTTP. ``wake`` advances the kernel's clock before a response is delivered.
 
-    ``pair`` are the files of the certificate by which aggregated APIs know this server; ``pods`` is what simulated Pods answer, which
-    nobody can dial; None where Pods are real.
+    ``pair`` is the client certificate and key for aggregated APIs. ``pods`` responds for simulated Pods, which cannot be dialled; it is
+    None if Pods are real.
     """
 
     def __init__(
@@ -61,16 +61,16 @@ class HttpHooks:
         return None
 
     def knows(self, question: Question) -> bool:
-        """Whether a Python function answers, and nothing is dialled."""
+        """Whether a Python handler serves this request, so that no connection is needed."""
         return self._answering(question) is not None
 
     def ask(self, question: Question) -> Reply | None:
-        """What a function answers; the network takes its time."""
+        """A Python handler's synchronous reply, or None if the request must go over the network (``ask_later``)."""
         functions = self._answering(question)
         return None if functions is None else functions.ask(question)
 
     def ask_later(self, question: Question, done: Done) -> None:
-        """Post the question; ``done`` gets the answer within its timeout."""
+        """Send the request asynchronously. ``done`` gets the reply within the request's timeout."""
         loop = asyncio.get_running_loop()
         functions = self._answering(question)
         if functions is not None:
@@ -87,7 +87,7 @@ class HttpHooks:
         done(reply)
 
     def prepared(self, question: Question, headers: Headers | None = None) -> Exchange:
-        """The request that a question becomes. Raises ValueError, Unresolved."""
+        """Build the HTTP request for a webhook call. Raises ValueError, Unresolved."""
         address = (
             address_of(question.url) if question.service is None else resolved(self._server, *question.service, self._pods is not None)
         )
@@ -95,13 +95,13 @@ class HttpHooks:
 
 
 async def post(question: Question, request: Callable[[], Exchange]) -> Reply:
-    """Make a request and return the reply, or the failure, within the question's timeout."""
+    """Send a request and return the reply, or the failure, within the webhook's timeout."""
     try:
         async with asyncio.timeout(question.timeout_ns / SECOND):
             received = await exchange(request())
     except TimeoutError:
         return Reply(failure=DEADLINE)
-    except Exception as error:  # the write that waits for it must get an answer
+    except Exception as error:  # the waiting write must always get a reply
         return Reply(failure=go_words(error, question.url, server_name(question)))
     return Reply(received.status, received.body)
 
@@ -114,7 +114,7 @@ def prepare(
     pair: tuple[str, str] | None = None,
     checks_time: bool = True,
 ) -> Exchange:
-    """The request that a question becomes. A body in bytes is sent as it is. Raises ValueError."""
+    """Build the HTTP request for a webhook call. A bytes body is sent unchanged. Raises ValueError."""
     is_tls = urlsplit(question.url).scheme == "https"
     context = trusting(question.authority, question.is_insecure, pair, checks_time) if is_tls else None
     if headers is None:
@@ -130,14 +130,14 @@ def prepare(
 
 
 def server_name(question: Question) -> str:
-    """Whose certificate is expected of whoever answers."""
+    """The name for which the server's certificate must be valid."""
     if question.service is not None:
         return f"{question.service[1]}.{question.service[0]}.svc"
     return urlsplit(question.url).hostname or ""
 
 
 def identity_headers(user: Mapping[str, Any]) -> Headers:
-    """The headers by which a front proxy says who asks."""
+    """The front-proxy headers that identify the user."""
     found = [("X-Remote-User", user["username"])]
     if user.get("uid"):
         found.append(("X-Remote-Uid", user["uid"]))
@@ -148,7 +148,7 @@ def identity_headers(user: Mapping[str, Any]) -> Headers:
 
 
 def resolved(server: ApiServer, namespace: str, name: str, port: int, simulates_pods: bool = False) -> tuple[str, int]:
-    """Where a Service's port is. Raises Unresolved."""
+    """Resolve a Service's port to an address. Raises Unresolved."""
     service = server.peek("services", namespace, name)
     if service is None:
         raise Unresolved(f'service "{name}" not found')

@@ -1,6 +1,6 @@
-"""Websockets that are handed on to aggregated APIs: a console, a port, whatever its subresources are streams of.
+"""Proxy WebSockets to the streaming subresources of aggregated APIs.
 
-To the application a SPDY connection is a websocket, so it comes here, too. Upstream: apimachinery/pkg/util/proxy/upgradeaware.go.
+SPDY connections also come here, because the application sees them as WebSockets.
 """
 
 import asyncio
@@ -28,11 +28,11 @@ from kubesim.server.apiserver.outbound.connections import READ_BYTES, Exchange, 
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 HANDSHAKE = "sec-websocket-"
-GONE, BROKEN = 1006, 1011  # how a connection has ended that had no proper end, and what its other side is told
+GONE, BROKEN = 1006, 1011  # the close code of an abnormal closure, and the one relayed to the other side
 
 
 class Tunnel:
-    """A websocket to a backend, opened for one of a client."""
+    """The backend side of a proxied WebSocket."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -41,7 +41,7 @@ class Tunnel:
         self._heard: deque[Event] = deque()
 
     async def serve(self, asked: Exchange, protocols: Sequence[str], receive: Receive, send: Send) -> int:
-        """Hand on the request and, once it is accepted, what both say until one of them ends; returns the status of the answer."""
+        """Forward the handshake, then relay messages until either side closes. Returns the handshake's HTTP status."""
         parts = urlsplit(asked.url)
         headers = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in _without_handshake(asked.headers)]
         target = f"{parts.path}?{parts.query}" if parts.query else parts.path
@@ -68,7 +68,7 @@ class Tunnel:
         self._writer.write(self._socket.send(event))
 
     async def _next(self) -> Event:
-        """What the backend has said next."""
+        """The next event from the backend."""
         while not self._heard:
             self._socket.receive_data(await self._reader.read(READ_BYTES) or None)
             self._heard.extend(self._socket.events())
@@ -110,12 +110,12 @@ class Tunnel:
 
 
 def _without_handshake(headers: Headers) -> Headers:
-    """The headers but those of the websocket's own handshake, which is another one with the backend."""
+    """The headers without the WebSocket handshake ones, because the backend gets a separate handshake."""
     return [(name, value) for name, value in headers if not name.lower().startswith(HANDSHAKE)]
 
 
 async def tunnel(asked: Exchange, protocols: Sequence[str], receive: Receive, send: Send) -> int:
-    """Open a websocket to a backend and serve a client's by it; returns the status. Raises one of ``connections.FAILURES``."""
+    """Proxy a client's WebSocket to a backend and return the HTTP status. Raises one of ``connections.FAILURES``."""
     reader, writer = await dialled(asked)
     try:
         return await Tunnel(reader, writer).serve(asked, protocols, receive, send)

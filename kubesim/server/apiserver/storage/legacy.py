@@ -50,7 +50,7 @@ def _read(path: Path) -> tuple[list[Any], int]:
 
 
 def _written_ns(value: Any) -> int:
-    """The newest time that the server wrote into a value: the old format did not store the clock."""
+    """The latest server-written timestamp in a value. The old format did not store the clock."""
     metadata = value.get("metadata", {}) if isinstance(value, dict) else {}
     times = [metadata.get("creationTimestamp")]
     if "apiserver.kubernetes.io/identity" in metadata.get("labels", ()):

@@ -1,9 +1,9 @@
-"""``--etcd-servers``: an apiserver whose store is an etcd elsewhere, which it may share with other apiservers.
+"""``--etcd-servers``: an apiserver backed by an external etcd, which other apiservers may share.
 
-The server has a copy of etcd (``apiserver/replica.py``) that is filled once and follows a watch; a verb's reads are answered by it, its
-writes are compare-and-put transactions at the quorum (``apiserver/driver.py``). A read of a client waits until the copy has what is
-acknowledged by now; those that come while one asks etcd share the next question. Objects are JSON under upstream's keys, their versions
-are etcd's revisions, and each start takes a revision of its own, from which its uids are drawn: no two servers give out the same.
+The server keeps a replica (``apiserver/replica.py``), filled by one list and updated by a watch. Request handlers read from it, and write
+with compare-and-swap transactions (``apiserver/driver.py``). A client's read waits until the replica reaches etcd's current revision; reads
+that arrive during one revision query share the next. Objects are stored as JSON under upstream's keys, and resourceVersions are etcd
+revisions. Each start seeds its UIDs from a unique revision, so no two servers generate the same UID.
 
 Upstream: apiserver/pkg/storage/etcd3 and storage/cacher.
 """
@@ -30,9 +30,9 @@ from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.types import Object
 
 KV, LEASE = "/etcdserverpb.KV/", "/etcdserverpb.Lease/"
-STARTS_KEY = b"/kubesim/starts"  # every start of a server puts it, for the revision
+STARTS_KEY = b"/kubesim/starts"  # written at each start to obtain a unique revision
 ALL = {"key": b"\0", "range_end": b"\0"}
-AHEAD_SECONDS_MAX = 3.0  # how long a version is waited for that the copy does not have yet
+AHEAD_SECONDS_MAX = 3.0  # how long a read waits for a revision that the replica lacks
 ATTEMPTS_MAX = 60
 AGAIN_SECONDS = 0.5
 OPTIONS = orjson.OPT_NON_STR_KEYS
@@ -40,13 +40,13 @@ Done = Callable[[Any, Exception | None], object]
 
 
 class Head(NamedTuple):
-    """The answer to a question for etcd's present revision."""
+    """The result of a query for etcd's current revision."""
 
     revision: int
 
 
 def value_of(data: bytes) -> Any:
-    """The object in a value; what is none of ours stays as it is."""
+    """Decode a stored value. A value that kubesim did not write is returned unchanged."""
     try:
         return orjson.loads(data)
     except orjson.JSONDecodeError:
@@ -54,7 +54,7 @@ def value_of(data: bytes) -> Any:
 
 
 def records_of(kvs: Iterable[dict[str, Any]]) -> list[KeyValue]:
-    """The key-values of an answer as records of a store."""
+    """Convert the key-values of an etcd response to store records."""
     found: list[KeyValue] = []
     for kv in sorted(kvs, key=lambda kv: int(kv["mod_revision"])):
         revision = kv["mod_revision"]
@@ -80,7 +80,7 @@ def changes_of(events: Iterable[dict[str, Any]]) -> list[KeyValue]:
 
 
 class Remote:
-    """The copy, and the way to etcd. ``wake`` brings the kernel's time up to date."""
+    """The local replica and the etcd client. ``wake`` advances the kernel's clock."""
 
     epoch = 0
 
@@ -88,19 +88,19 @@ class Remote:
         self.client = client
         self.etcd = self
         self.replica = Replica(lambda request: self.submit(request, lambda answer, error: None))
-        self.identity = 0  # of this start: a revision that no other has
+        self.identity = 0  # the unique revision of this start
         self.wake: Callable[[], object] = lambda: None
         self.on_followed: Callable[[], object] = lambda: None
-        self.on_behind: Callable[[], object] = lambda: None  # the place in etcd's history is compacted
+        self.on_behind: Callable[[], object] = lambda: None  # called when the watch's revision is compacted
         self._waiting: list[tuple[int, Callable[[], object]]] = []
         self._asking: list[Callable[[Exception | None], object]] = []
         self._is_asking = False
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    # -- the copy
+    # -- the replica
 
     async def start(self) -> None:
-        """Take a revision, fill the copy and follow. Raises EtcdError when etcd does not answer."""
+        """Reserve a revision, fill the replica and start the watch. Raises EtcdError if etcd does not respond."""
         put = await self.client.call(KV + "Put", {"key": STARTS_KEY, "value": b""}, is_repeatable=True)
         self.identity = put["header"]["revision"]
         answer = await self.client.call(KV + "Range", ALL, is_repeatable=True)
@@ -123,14 +123,14 @@ class Remote:
         self.wake()
 
     def when_at(self, revision: int, function: Callable[[], object]) -> None:
-        """Call ``function`` once the copy has come to ``revision``."""
+        """Call ``function`` once the replica has reached ``revision``."""
         if self.replica.store.revision >= revision:
             function()
         else:
             self._waiting.append((revision, function))
 
     def when_fresh(self, function: Callable[[Exception | None], object]) -> None:
-        """Call ``function(None)`` once the copy has what etcd has acknowledged by now, or with the error."""
+        """Call ``function(None)`` once the replica has reached etcd's current revision, or call it with the error."""
         self._asking.append(function)
         if not self._is_asking:
             self._ask()
@@ -152,7 +152,7 @@ class Remote:
         self.submit(("head",), done)
 
     async def fresh(self, version: str) -> None:
-        """Wait until the copy can answer a read: of now, or not older than ``version``. Raises ApiError when etcd does not answer."""
+        """Wait until the replica is current, or not older than ``version``. Raises ApiError if etcd does not respond."""
         if version == "0":
             return
         ready: asyncio.Future[Exception | None] = asyncio.get_running_loop().create_future()
@@ -167,7 +167,7 @@ class Remote:
                 async with asyncio.timeout(AHEAD_SECONDS_MAX):
                     await ready
             except TimeoutError:
-                return  # the verb says that it is too large
+                return  # the request handler reports "too large resource version"
             finally:
                 settle()
         else:
@@ -183,10 +183,10 @@ class Remote:
         function(*arguments)
 
     def told(self, hops: Hops) -> None:
-        """Nobody asks which way a request came."""
+        """Ignore a request's hops, which are not traced with an external etcd."""
 
     def submit(self, request: Any, done: Done) -> None:
-        """Have etcd execute a request; ``done`` gets its answer or error."""
+        """Send a request to etcd. ``done`` gets the response or error."""
 
         async def execute() -> None:
             try:
@@ -227,15 +227,15 @@ class Remote:
         raise ValueError(f"{what!r} is not a supported storage request")
 
     async def _if(self, key: bytes, mod_revision: int, operation: dict[str, Any]) -> int:
-        """The revision of an operation on a key that is still at ``mod_revision`` (0: absent), or 0."""
+        """Run an operation if the key is still at ``mod_revision`` (0: absent). Returns the revision, or 0 on a mismatch."""
         compare = {"result": "EQUAL", "target": "MOD", "key": key, "mod_revision": mod_revision}
         answer = await self.client.call(KV + "Txn", {"compare": [compare], "success": [operation]})
         return int(answer["header"]["revision"]) if answer.get("succeeded") else 0
 
-    # -- the end
+    # -- shutdown
 
     def close(self) -> None:
-        """Follow no longer."""
+        """Stop watching etcd."""
         for task in self._tasks:
             task.cancel()
         self.client.close()
@@ -251,13 +251,13 @@ class RemoteServer(ApiServer):
         remote.on_followed = self.followed
 
     def call(self, request: Request) -> Any:
-        """Answer a read from the copy; a write waits for etcd. Raises ApiError, Suspended."""
+        """Serve a read from the replica. A write waits for etcd. Raises ApiError, Suspended."""
         if request.verb in ("get", "list") and request.resource not in STANDING:
             return super().call(request)
         raise Suspended(partial(self.submit, request))
 
     async def settled(self, request: Request) -> Any:
-        """Execute a request and wait for its end, again as long as etcd cannot tell. Returns the object or the ApiError."""
+        """Execute a request, retrying 5xx errors up to ATTEMPTS_MAX times. Returns the object or the ApiError."""
         for _ in range(ATTEMPTS_MAX):
             answered: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
             self.submit(request, answered.set_result)
@@ -270,7 +270,7 @@ class RemoteServer(ApiServer):
     def watch_list(
         self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "", on_ready: OnReady
     ) -> tuple[list[Object], int, Watch]:
-        """The objects of a selection as the copy has them, the revision they are of, and a watch that goes on from there."""
+        """List matching objects from the replica. Returns them, their revision, and a watch from that revision."""
         found = self.registry.resource(resource)
         matches = compile_selection(found, namespace, label_selector, field_selector)
         revision = self.store.revision

@@ -12,7 +12,7 @@ from kubesim.types import Object
 
 
 def simulated_nodes(nodes: Sequence[Object], leases: Sequence[Object]) -> list[Object]:
-    """The nodes that a simulated kubelet has registered or is asked to run, as opposed to a real kubelet or a client."""
+    """The Nodes that a simulated kubelet registered or should run, as opposed to those of a real kubelet or a client."""
     renewed = {name_of(lease) for lease in leases if get_in(lease, "metadata", "annotations", LAZY_RENEWAL)}
     renewed.update(name_of(node) for node in nodes if is_for_kwok(node))
     return [node for node in nodes if name_of(node) in renewed or get_in(node, "status", "nodeInfo", "osImage") == "kubesim"]
