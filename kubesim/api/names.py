@@ -1,7 +1,7 @@
 """The syntax of names, labels and ports, with upstream's messages.
 
-Upstream: apimachinery/pkg/util/validation/validation.go. Each ``check_`` function gives the list of complaints about one string,
-empty if it is fine; the caller puts them at a field. Label keys and values repeat, so those checks are memoised.
+Upstream: apimachinery/pkg/util/validation/validation.go. Each ``check_`` function returns the error messages for one string, empty if it is
+valid; the caller adds the field path. Label keys and values repeat, so those checks are cached.
 """
 
 import ipaddress

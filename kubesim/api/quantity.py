@@ -1,8 +1,8 @@
 """Quantities ("100m", "1.5Gi", "3e2") as exact integers, and back to upstream's canonical text.
 
-Upstream: apimachinery/pkg/api/resource/quantity.go. A quantity is a number of nanos (10^-9) and a format; both roundings of
-upstream are kept: a text finer than a nano is rounded away from zero when parsed, and ``value``/``milli_value`` round
-towards plus infinity away from zero as ScaledValue does. Texts are few and repeat, so every function of a text is memoised.
+Upstream: apimachinery/pkg/api/resource/quantity.go. A quantity is a number of nanos (10^-9) and a format. As in upstream, parsing rounds
+anything finer than a nano away from zero, and ``value`` and ``milli_value`` round away from zero like ScaledValue. The same strings recur,
+so functions of a string are cached.
 """
 
 import re

@@ -1,6 +1,8 @@
 """The CEL ``authorizer`` library: authorization checks from within an expression.
 
 Chained methods build the request attributes, and ``check`` passes them to the authorizer.
+
+Upstream: apiserver/pkg/cel/library/authz.go.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,6 +1,8 @@
 """The CEL type checker: assigns a type to each node and the matching overloads to each call.
 
 All errors are reported, in source order and with cel-go's messages.
+
+Upstream: cel-go checker/checker.go and errors.go.
 """
 
 from collections.abc import Callable, Mapping, Sequence

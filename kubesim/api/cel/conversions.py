@@ -1,4 +1,7 @@
-"""CEL's type conversion functions, such as ``int()`` and ``string()``."""
+"""CEL's type conversion functions, such as ``int()`` and ``string()``.
+
+Upstream: cel-spec langdef.md.
+"""
 
 import re
 from contextlib import suppress

@@ -1,4 +1,7 @@
-"""Compile-time validation of literal arguments, as in upstream."""
+"""Compile-time validation of literal arguments, as in upstream.
+
+Upstream: cel-go cel/validator.go, ext/formatting.go.
+"""
 
 from collections.abc import Iterator, Mapping
 

@@ -1,4 +1,7 @@
-"""The Kubernetes CEL libraries for IP addresses, CIDRs and URLs."""
+"""The Kubernetes CEL libraries for IP addresses, CIDRs and URLs.
+
+Upstream: apiserver/pkg/cel/library (ip.go, cidr.go, urls.go).
+"""
 
 import ipaddress
 import re

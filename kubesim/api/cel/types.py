@@ -2,6 +2,8 @@
 
 A ``Type`` is a name with parameters. Type parameters of overloads are single capital letters. A ``Declared`` type comes from a schema and
 also has size bounds for cost estimation.
+
+Upstream: cel-go common/types, apiserver/pkg/cel/types.go.
 """
 
 import re

@@ -2,6 +2,8 @@
 
 A manager is identified by its name, operation and subresource, and for Update also by its apiVersion. The identifier is the JSON string
 that upstream sorts by.
+
+Upstream: apimachinery/pkg/util/managedfields/internal/{managedfields,conflict,capmanagers}.go.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,6 +1,8 @@
 """Template execution. Each node is compiled once into a closure, because a kwok Stage is rendered for every Pod.
 
 A missing map key is nil and prints as ``<no value>``. Nil, zero and empty values are false.
+
+Upstream: Go's text/template/exec.go.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,4 +1,7 @@
-"""The parser of Go templates."""
+"""The parser of Go templates.
+
+Upstream: Go's text/template/parse (lex.go, parse.go).
+"""
 
 import re
 from typing import Any, NamedTuple

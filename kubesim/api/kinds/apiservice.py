@@ -1,6 +1,6 @@
 """APIService. Upstream: kube-aggregator/pkg/apis/apiregistration/validation and pkg/registry/apiservice.
 
-One without a Service stands for a group that the server serves itself: it is available from the start.
+An APIService without a Service represents a locally served group, and is Available from the start.
 """
 
 from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """CertificateSigningRequest. Upstream: pkg/apis/certificates/validation/validation.go, pkg/registry/certificates/certificates/strategy.go.
 
-Who asks is written by the admission plugin CertificateRequester, from the request's user.
+The CertificateRequester admission plugin fills in the requester's identity.
 """
 
 import base64

@@ -1,4 +1,7 @@
-"""ConfigMap: strings and bytes by key, at most 1 MiB, optionally immutable."""
+"""ConfigMap: strings and bytes by key, at most 1 MiB, optionally immutable.
+
+Upstream: ValidateConfigMap.
+"""
 
 from collections.abc import Sequence
 

@@ -1,6 +1,6 @@
 """DaemonSet. Upstream: pkg/registry/apps/daemonset/strategy.go, ValidateDaemonSet in pkg/apis/apps/validation.
 
-The generation of the template lives on as an annotation, as the conversion to apps/v1 writes it.
+The template generation is kept in an annotation, as the conversion to apps/v1 does.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,7 @@
-"""Job. The apiserver generates its selector and labels from its UID."""
+"""Job. The apiserver generates its selector and labels from its UID.
+
+Upstream: pkg/registry/batch/job/strategy.go.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,7 @@
-"""Lease."""
+"""Lease.
+
+Upstream: pkg/apis/coordination/validation/validation.go.
+"""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,7 @@
-"""ReplicationController: the predecessor of ReplicaSet, with a plain map as its selector."""
+"""ReplicationController: the predecessor of ReplicaSet, with a plain map as its selector.
+
+Upstream: ValidateReplicationController.
+"""
 
 from collections.abc import Sequence
 

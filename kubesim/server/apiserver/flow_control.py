@@ -1,6 +1,8 @@
 """The mandatory and suggested PriorityLevelConfigurations and FlowSchemas.
 
 Clients can read them, but they do not throttle requests.
+
+Upstream: apiserver/pkg/apis/flowcontrol/bootstrap/default.go, and util/flowcontrol/apf_controller.go for their status.
 """
 
 from collections.abc import Iterator

@@ -1,6 +1,8 @@
 """The apiserver's identity Lease in kube-system, renewed every ten seconds.
 
 The renewals also advance the resourceVersion of an idle cluster.
+
+Upstream: start-kube-apiserver-identity-lease-controller in pkg/controlplane/apiserver/server.go.
 """
 
 import base64

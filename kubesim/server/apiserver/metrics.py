@@ -1,6 +1,8 @@
 """/metrics: kube-apiserver's main series, with upstream's names and labels, in Prometheus text format.
 
 Requests are counted when they complete, and watches when they end.
+
+Upstream: apiserver/pkg/endpoints/metrics, storage/etcd3/metrics.
 """
 
 import resource

@@ -1,7 +1,7 @@
 """The REST handlers: translate an HTTP call to a ``Request``, and its result to a response.
 
-Upstream: apiserver/pkg/endpoints/handlers/{create,get,update,patch,delete}.go. What the verbs mean is ``kubesim.apiserver``; here are
-status codes, options from queries and bodies, and the forms of answers.
+Upstream: apiserver/pkg/endpoints/handlers/{create,get,update,patch,delete}.go. ``kubesim.apiserver`` implements the verbs; this module
+handles status codes, request options and response representations.
 """
 
 from collections.abc import Collection

@@ -1,4 +1,7 @@
-"""Defaulting and validation of PersistentVolumeClaims and claim templates."""
+"""Defaulting and validation of PersistentVolumeClaims and claim templates.
+
+Upstream: ValidatePersistentVolumeClaimSpec.
+"""
 
 from collections.abc import Sequence
 

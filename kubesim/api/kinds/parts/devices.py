@@ -1,4 +1,7 @@
-"""Defaulting and validation of device requests, shared by ResourceClaim and ResourceClaimTemplate."""
+"""Defaulting and validation of device requests, shared by ResourceClaim and ResourceClaimTemplate.
+
+Upstream: pkg/apis/resource/v1/defaults.go, pkg/apis/resource/validation.
+"""
 
 from collections.abc import Callable, Sequence
 

@@ -1,4 +1,7 @@
-"""Validation of FlowSchema rules: subjects, resource rules and non-resource rules."""
+"""Validation of FlowSchema rules: subjects, resource rules and non-resource rules.
+
+Upstream: pkg/apis/flowcontrol/validation/validation.go.
+"""
 
 from collections.abc import Sequence
 

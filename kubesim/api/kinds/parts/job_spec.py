@@ -1,4 +1,7 @@
-"""Defaulting and validation of a JobSpec, in a Job or a CronJob."""
+"""Defaulting and validation of a JobSpec, in a Job or a CronJob.
+
+Upstream: pkg/apis/batch/{v1/defaults,validation/validation}.go.
+"""
 
 from collections.abc import Sequence
 

@@ -1,9 +1,9 @@
 """Run a kind's create and update validation in upstream's order. Upstream's duplicate errors are kept, because clients see them.
 
-Upstream: BeforeUpdate in apiserver/pkg/registry/rest/update.go judges what all kinds have in common, then the strategy of the kind
-judges, which may look at the metadata or at the whole object again. ``Kind.update_order`` says in which order, a letter for each part:
-M and S are the metadata and the rest of what ``validate`` says, m and u of what ``validate_update`` says. A part may come twice, or
-not at all: without S ``validate_update`` judges the whole object, because what is wrong depends on what was there before.
+Upstream: BeforeUpdate in apiserver/pkg/registry/rest/update.go runs the common validation, then the kind's strategy, which may validate the
+metadata or the whole object again. ``Kind.update_order`` has one letter per step: M and S are the metadata errors and the other errors of
+``validate``; m and u are those of ``validate_update``. A step may repeat or be absent. Without S, ``validate_update`` validates the whole
+object, because its errors depend on the old one.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,6 +1,9 @@
 """``matchLabelKeys`` and ``mismatchLabelKeys`` of Pod affinity terms and topology spread constraints.
 
 The Pod's label values are merged into the selectors on create, so later label changes do not affect them.
+
+Upstream: mutatePodAffinity and mutateTopologySpreadConstraints in pkg/registry/core/pod/strategy.go,
+validateMatchLabelKeysAndMismatchLabelKeys.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,8 @@
 """Defaults of a Pod spec, in a Pod and in a Pod template.
 
-Upstream: SetDefaults_PodSpec and SetDefaults_Pod in pkg/apis/core/v1/defaults.go. Thousands of Pods share the spec of their
-template, and a bound Pod still shares its containers and volumes with them; both the whole spec and those lists are remembered
-by identity, so that a default of something known is a few dictionary look-ups.
+Upstream: SetDefaults_PodSpec and SetDefaults_Pod in pkg/apis/core/v1/defaults.go. Pods share the spec of their template, and a bound Pod
+still shares its containers and volumes. Both the spec and those lists are cached by identity, so defaulting a known spec takes a few
+dictionary lookups.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,7 @@
-"""Validation of Pod spec updates."""
+"""Validation of Pod spec updates.
+
+Upstream: ValidatePodUpdate.
+"""
 
 
 from kubesim.api import field

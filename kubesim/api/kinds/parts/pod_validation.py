@@ -1,7 +1,6 @@
 """Validation of a Pod spec, in a Pod and in a template. Upstream: ValidatePodSpec in pkg/apis/core/validation/validation.go.
 
-Not checked here: what admission decides (privileged containers, priority classes, overhead of runtime classes) and what Windows
-options say.
+Not checked here: Windows options, and what admission decides (privileged containers, priority classes, RuntimeClass overhead).
 """
 
 import re

@@ -1,4 +1,7 @@
-"""Validation of the fields that a Pod's ``spec.os`` forbids."""
+"""Validation of the fields that a Pod's ``spec.os`` forbids.
+
+Upstream: validateOS, validateLinux and validateWindows.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -1,4 +1,7 @@
-"""Validation of a webhook's ``clientConfig``: a URL or a Service."""
+"""Validation of a webhook's ``clientConfig``: a URL or a Service.
+
+Upstream: apiserver/pkg/util/webhook/validation.go.
+"""
 
 from urllib.parse import urlsplit
 

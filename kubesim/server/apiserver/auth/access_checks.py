@@ -1,4 +1,7 @@
-"""Validation of SubjectAccessReviews and their variants."""
+"""Validation of SubjectAccessReviews and their variants.
+
+Upstream: pkg/apis/authorization/validation/validation.go.
+"""
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError, invalid

@@ -1,6 +1,8 @@
 """RBAC privilege escalation prevention: a user may not grant permissions that they do not hold.
 
 Roles and bindings are checked before the write. The ``escalate`` and ``bind`` verbs lift the restriction.
+
+Upstream: pkg/registry/rbac/*/policybased.
 """
 
 from kubesim.api.errors import ApiError, forbidden

@@ -1,6 +1,8 @@
 """The RBAC authorizer.
 
 Each user's rules are cached until a role or binding changes. A decision stops at the first rule that allows the request.
+
+Upstream: plugin/pkg/auth/authorizer/rbac and pkg/registry/rbac (escalation).
 """
 
 from collections.abc import Iterator, Sequence

@@ -1,6 +1,8 @@
 """Outbound HTTP/1.1 over h11, with one connection per request. The response is streamed or read whole.
 
 Errors use Go's messages, because they appear in the API errors that clients see.
+
+Upstream: net/http.
 """
 
 import re

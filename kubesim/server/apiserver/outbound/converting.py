@@ -2,7 +2,7 @@
 
 Events that arrive during a webhook request form the next batch. A conversion failure ends the watch.
 
-Upstream: storage/etcd3/watcher.go (an event that cannot be decoded is an error event, and the last).
+Upstream: storage/etcd3/watcher.go (an event that cannot be decoded ends the watch with an error event).
 """
 
 from collections.abc import Callable, Sequence

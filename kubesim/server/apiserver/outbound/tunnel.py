@@ -1,6 +1,8 @@
 """Proxy WebSockets to the streaming subresources of aggregated APIs.
 
 SPDY connections also come here, because the application sees them as WebSockets.
+
+Upstream: apimachinery/pkg/util/proxy/upgradeaware.go.
 """
 
 import asyncio
