@@ -51,7 +51,7 @@ class ProcessOperator(Operator, ExternalProgram):
             raise ValueError("the command is empty; expected a program and its arguments")
         self.gateway = Gateway(application(supervisor), Endpoint(uses_tls=True), self.name, SteppedLoop(time.monotonic, self.wakeup.set))
         self.webhooks = ProgramWebhooks(self.gateway.app.server, self)
-        self.requests = Requests(self.gateway, supervisor.progress, lambda: self.webhooks.open_count > 0)
+        self.requests = Requests(self.gateway, supervisor.progress, lambda: self.is_in_webhook)
         self.patience = self.real_patience = patience
         self._command = [str(each) for each in command]
         self._env = env
@@ -66,12 +66,14 @@ class ProcessOperator(Operator, ExternalProgram):
 
     @property
     def is_up(self) -> bool:
-        """Whether its process runs."""
         return self._child is not None
 
     @property
+    def is_in_webhook(self) -> bool:
+        return self.webhooks.open_count > 0
+
+    @property
     def process_ids(self) -> frozenset[int]:
-        """Its processes, as of the last time that it was idle."""
         return frozenset(self._child.tree.pids if self._child is not None else ())
 
     # -- start and end --
@@ -139,7 +141,6 @@ class ProcessOperator(Operator, ExternalProgram):
         return self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s (timeout=, --timeout)")
 
     def on_clock_lost(self) -> None:
-        """The process that had the virtual clock has ended, or hangs. A script may still start another."""
         assert self._link is not None
         if self._link.has_timed_out:
             raise self.hang(" without reading its clock")
@@ -268,7 +269,6 @@ class ProcessOperator(Operator, ExternalProgram):
                 self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
 
     def waits_only_for_the_cluster(self) -> bool:
-        """Whether it is certain that the program has no timer, and no connection to another server."""
         if self._child is None or not self._child.tree.waits_without_timeout():
             return False
         return self._child.tree.socket_count() <= self.gateway.connection_count + len(self._ports or self.listening_ports())
@@ -278,6 +278,7 @@ class ProcessOperator(Operator, ExternalProgram):
         return port in self._ports or port in self.listening_ports() or not procfs.IS_AVAILABLE
 
     def listening_ports(self) -> frozenset[int]:
+        """Look for new ports, and return all."""
         if self._child is not None:
             self._ports |= self._child.tree.listening_ports()
         return self._ports

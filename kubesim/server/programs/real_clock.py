@@ -1,13 +1,9 @@
 """A program on the real clock. After each change, the cluster's time passes in step with real time for the program's patience."""
 
 import time
-from typing import TYPE_CHECKING
 
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.server.programs.contract import Clock
-
-if TYPE_CHECKING:
-    from kubesim.server.programs.operator import ProcessOperator
+from kubesim.server.programs.contract import Clock, Program
 
 TICK_NS = 20 * MILLISECOND
 ABSENCE_SECONDS = 0.1
@@ -22,7 +18,7 @@ HURRIED_TICK_NS = 5 * SECOND
 class RealClock(Clock):
     """Paces the cluster with a background timer, whose ticks serve the program and wait for real time."""
 
-    def __init__(self, operator: "ProcessOperator", refusal: str, start_seconds: float) -> None:
+    def __init__(self, operator: Program, refusal: str, start_seconds: float) -> None:
         self._operator = operator
         self._kernel = operator.kernel
         self._refusal = refusal
@@ -73,7 +69,7 @@ class RealClock(Clock):
         self._served_seconds = time.monotonic()
         if operator.is_up and (self._is_patience_over or self._news != operator.requests.news_count):
             self.turn()
-        if not operator.is_up or ((self._is_patience_over or self._has_no_timer()) and not operator.webhooks.open_count):
+        if not operator.is_up or ((self._is_patience_over or self._has_no_timer()) and not operator.is_in_webhook):
             self._tick_ns = 0
         else:
             self._set_tick()
@@ -97,18 +93,18 @@ class RealClock(Clock):
 
     @property
     def _is_hurried(self) -> bool:
-        return self._change_seconds - self._streak_seconds > max(STREAK_PATIENCES * self._operator.patience, STREAK_SECONDS_MIN)
+        return self._change_seconds - self._streak_seconds > max(STREAK_PATIENCES * self._operator.real_patience, STREAK_SECONDS_MIN)
 
     @property
     def _is_patience_over(self) -> bool:
-        patience = min(self._operator.patience, HURRIED_SECONDS) if self._is_hurried else self._operator.patience
+        patience = min(self._operator.real_patience, HURRIED_SECONDS) if self._is_hurried else self._operator.real_patience
         return self._operator.requests.is_held or time.monotonic() - self._change_seconds > patience + MARGIN_SECONDS
 
     def busy_until_ns(self) -> int:
         return self._tick_ns and max(self._tick_ns, self._kernel.now_ns + 1)
 
     def caveats(self) -> dict[str, str]:
-        name, patience = self._operator.name, self._operator.patience
+        name, patience = self._operator.name, self._operator.real_patience
         remedy = f"Its virtual clock is off, because {self._refusal}." if self._refusal else "For Go, `kubesim go build` lifts this limit."
         found = {
             "real-clock": f"{name} runs on the real clock, so what it does more than {patience:g} s (--patience) after a change is not "

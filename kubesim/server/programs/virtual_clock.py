@@ -7,15 +7,11 @@ activity and has round steps, so a usual ``RequeueAfter`` falls on it.
 
 import math
 import time
-from typing import TYPE_CHECKING
 
 from kubesim.cluster.custom.contract import TIMER_NS_MAX
 from kubesim.kernel.time import HOUR, MILLISECOND, MINUTE, SECOND
 from kubesim.server.programs.clock_link import ClockLink
-from kubesim.server.programs.contract import Clock
-
-if TYPE_CHECKING:
-    from kubesim.server.programs.operator import ProcessOperator
+from kubesim.server.programs.contract import Clock, Program
 
 # Up to so long after the last activity, timers fire at multiples of this step. Later ones fire at full hours.
 GRID = (
@@ -45,7 +41,7 @@ def on_grid(delay_ns: int) -> int:
 class VirtualClock(Clock):
     """Sets the program's clock before each turn, and reads its next timer afterwards."""
 
-    def __init__(self, operator: "ProcessOperator", link: ClockLink) -> None:
+    def __init__(self, operator: Program, link: ClockLink) -> None:
         self._operator = operator
         self._kernel = operator.kernel
         self._link = link
@@ -88,7 +84,7 @@ class VirtualClock(Clock):
     def wait(self, until_seconds: float) -> None:
         until_ns = self._start_ns + int(until_seconds * SECOND) + MILLISECOND
         self._settle()
-        if self._operator.webhooks.open_count:
+        if self._operator.is_in_webhook:
             self._set(min(self._timer_ns + MILLISECOND, until_ns))
         self._operator.serve_until_idle()
 
