@@ -126,8 +126,8 @@ def kopf(runs: int) -> dict[str, float]:
 def go(runs: int) -> dict[str, float]:
     """The wall time of a run with faults of the Go example, on the virtual clock if this kubesim has one.
 
-    Its webhook, health port and leader election are off, because 8ded9d8 cannot explore a program with them. That release also skips the
-    hour's timer, so it sees three of the four writes.
+    Its webhook, health port and leader election are off, because 8ded9d8 cannot explore a program with them. There the Site looks months
+    old to the program, so the same writes are made without the hour's timer.
     """
     from kubesim.cli.main import COMMANDS
     from kubesim.testing import explore
@@ -136,7 +136,7 @@ def go(runs: int) -> dict[str, float]:
         cluster.apply(GO_EXAMPLE / "config/crd")
         cluster.add_operator([manager, "--webhook-port=0", "--health-probe-bind-address=0"])
         cluster.apply({**SITE, "spec": {"content": "hello", "backupAfter": "1h"}})
-        assert cluster.run_for("70m").get("Site", "blog")["status"]["phase"] == ("BackedUp" if has_clock else "Published")
+        assert cluster.run_for("70m").get("Site", "blog")["status"]["phase"] == "BackedUp"
         cluster.delete("Site", "blog")
 
     has_clock, ends = "go" in COMMANDS, []
@@ -147,7 +147,7 @@ def go(runs: int) -> dict[str, float]:
     return {"runs": len(ends) - 1, "writes": covered.writes, "wall_ms": (ends[-1] - ends[0]) * 1000 / (len(ends) - 1)}
 
 
-BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20), "go": (go, 100)}
+BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20), "go": (go, 16)}
 
 
 @click.command()

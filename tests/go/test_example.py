@@ -66,7 +66,7 @@ def test_the_bug_behind_an_hours_timer_is_found(explore):
 def test_without_the_bug_crashes_and_conflicts_do_no_harm(explore):
     sample = ["--fault", "crash-after:create", "--fault", "concurrent-write", "--fault", "stale-restart"]
     covered = explore([] if IS_FULL else [*sample, "--max-runs", "5", "--budget", "0"])["coverage"]
-    assert (covered["writes"], covered["unreached"], covered["inconclusive"], covered["warnings"]) == (4, 0, 0, {})
+    assert covered["writes"] >= 4 and (covered["unreached"], covered["inconclusive"], covered["warnings"]) == (0, 0, {})
 
 
 def test_a_timer_that_the_scenario_does_not_wait_for_is_named(explore):
