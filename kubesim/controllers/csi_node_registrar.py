@@ -1,6 +1,7 @@
 """Registers the simulated CSI drivers on each node: writes a CSINode with their topology keys and attach limits.
 
-A CSINode is created only if some driver has a topology key or a limit (api/storage_driver.py).
+A driver needs registration if it has a topology key or an attach limit (``is_particular`` in api/storage_driver.py).
+Without such a driver, no CSINode is created.
 
 Upstream: pkg/volume/csi/nodeinfomanager.
 """
@@ -15,7 +16,8 @@ from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Re
 from kubesim.types import Object
 
 NODES = "csinodes.storage.k8s.io"
-OWN = "kubesim.dev/registered"  # a CSINode without this annotation was supplied, e.g. by a dump, and keeps its other drivers
+# The annotation on CSINodes that this controller created. Any other CSINode, e.g. from a cluster dump, keeps its other drivers.
+OWN = "kubesim.dev/registered"
 
 
 def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -38,7 +40,7 @@ def _particular(view: View) -> list[Object]:
 
 
 class CsiNodeRegistrar(ControllerBase):
-    """Reconciles the CSINodes by the names of nodes."""
+    """Reconciles one CSINode per node. The work queue key is the node name."""
 
     name = "csi-node-driver-registrar"
     resource = NODES

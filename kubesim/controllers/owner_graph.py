@@ -1,12 +1,14 @@
 """The garbage collector's dependency graph: dependents by owner uid, updated incrementally from all resources' events.
 
-It holds only objects with owner references. ``touched`` lists the work keys produced by the event being delivered (flag OWNER_GRAPH):
+It holds only objects with owner references. ``touched`` lists the work queue keys that the current informer event produced;
+if there are any, the OWNER_GRAPH bit is set in ``informer.changed``. There are two forms of key:
 "delete <resource> <key>" checks whether to delete an object, and "orphan <resource> <key>" orphans its dependents.
 
-Upstream: pkg/controller/garbagecollector/{graph,graph_builder}.go. Theirs has a node per object and virtual nodes for unseen owners.
+Upstream: pkg/controller/garbagecollector/{graph,graph_builder}.go. Unlike this graph, upstream's has a node for every object,
+and virtual nodes for owners that it has not seen.
 """
 
-from __future__ import annotations  # else each closure evaluates and keeps its own
+from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
 from collections.abc import Sequence
 from functools import cache
@@ -40,14 +42,14 @@ def is_waiting_for_dependents(obj: Object) -> bool:
 
 
 class OwnerGraph:
-    """The derived view: ``dependents[owner uid]`` are (resource, key) -> whether the dependent blocks its owner's deletion."""
+    """An index over the informer caches. ``dependents[owner uid]`` maps each dependent's (resource, key) to its blockOwnerDeletion."""
 
     __slots__ = ("_caches", "_discovery", "_solid", "dependents", "touched")
 
     def __init__(self, caches: Caches) -> None:
         self.dependents: dict[str, dict[Place, bool]] = {}
         self.touched: list[str] = []
-        # Owner uid -> the last (reference, namespace) that resolved to it. Dropped when the owner is being deleted.
+        # Caches ``_is_solid``: owner uid -> the last (reference, namespace) that resolved to it. Dropped when the owner is being deleted.
         self._solid: dict[str, tuple[Object, str]] = {}
         self._caches = caches
         self._discovery = caches.derived(Discovery)
@@ -119,7 +121,7 @@ class OwnerGraph:
             self.touched.append(f"delete {resource} {key}")
 
     def _is_solid(self, reference: Object, namespace: str) -> bool:
-        """Whether the cache shows the owner, and not in a foreground deletion."""
+        """Whether the owner is in the cache and is not being deleted in the foreground ("solid" in upstream's classifyReferences)."""
         place = self.owner_of(reference, namespace)
         if place is None:
             return True  # an unresolvable reference gives the collector no work

@@ -1,13 +1,17 @@
 """The ResourceQuota controller: recalculates each quota's ``status.used`` from the caches.
 
-Admission charges creates (``apiserver/quota.py``). This controller recalculates when a quota is created or changed, when a counted object
-is deleted, finishes or changes its spec, and five minutes after a charge, since the charged request may have failed. The cost is O(changed
-objects), see ``quota_usage.py``, and zero without quotas.
+Quota admission (``apiserver/quota.py``) charges each create request by adding its usage to ``status.used``. This controller recalculates:
+
+- when a quota is created or changed;
+- when a counted object is deleted, finishes or changes its spec;
+- five minutes after a charge, since the charged request may have failed.
+
+A recalculation costs O(changed objects); see ``quota_usage.py``. Without quotas the controller does no work.
 
 Upstream: pkg/controller/resourcequota (resource_quota_controller.go, resource_quota_monitor.go).
 """
 
-from __future__ import annotations  # else each closure evaluates and keeps its own
+from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
@@ -39,7 +43,7 @@ def counted_resources() -> list[str]:
 
 @lru_cache(QUOTA_SHAPES_MAX)
 def mapper_of(resource: str) -> Mapper:
-    """The mapper of a counted resource: the quotas of the namespace, when the usage may have fallen or changed."""
+    """Return the event handler for a counted resource. It enqueues the namespace's quotas when their usage may have changed."""
 
     @only_while_any(RESOURCE)
     @looks_at("status.phase" if resource == "pods" else "spec")

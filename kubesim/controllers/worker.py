@@ -5,7 +5,7 @@ A key is not reconciled until the caches show the writes of its last reconcile (
 Upstream: processNextWorkItem of each controller.
 """
 
-from __future__ import annotations  # else each closure evaluates and keeps its own
+from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
 from collections.abc import Callable, Container, Mapping
 from functools import partial
@@ -57,24 +57,24 @@ class Worker:
         self.kernel = manager.kernel
         self.link = manager.link
         self.user = controller.name
-        self._watched: set[str] = set()  # for membership only
+        self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
         self.reads_own_writes = manager.reads_own_writes
         self.reserved: set[str] = set()  # keys that hold a token of the rate limiter for their next status update
         self.reconcile_count = 0
-        self._gathered: dict[str, int] = {}  # the timers of keys that ``gather`` delays
+        self._gathered: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``gather``
         self._going = self._is_connected = False
 
     wakeup: _Lazy[Wakeup] = _Lazy(lambda self: Wakeup(self.kernel, self.process))
     queue: _Lazy[WorkQueue] = _Lazy(lambda self: WorkQueue(self.kernel, self.wakeup.set))
     recorder: _Lazy[EventRecorder] = _Lazy(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
     expectations: _Lazy[Expectations] = _Lazy(lambda self: Expectations(self._watched_informer, patient=self.reads_own_writes))
-    ration: _Lazy[Ration] = _Lazy(lambda self: self.manager.new_ration())
+    ration: _Lazy[Ration] = _Lazy(lambda self: self.manager.new_ration())  # the rate limiter
 
     def _watched_informer(self, resource: str) -> Informer | None:
         return self.manager.caches.cached(resource) if resource in self._watched else None
 
     def wire(self) -> None:
-        """Connect the controller to its caches. A dormant controller is connected at the first object that may give it work."""
+        """Connect the controller to its caches. If it lists resources in ``dormant_without``, wait until one of them has an object."""
         if self.controller.indexes:  # other controllers may read them too
             self.manager.caches.when_needed(self.controller.indexes, self._index)
         resources: tuple[str, ...] = getattr(self.controller, "dormant_without", ())
@@ -140,7 +140,7 @@ class Worker:
             self.wakeup.set()
 
     def keep_only(self, keys: Container[str]) -> None:
-        """Drop all other keys that wait for their first reconcile."""
+        """Drop every queued or delayed key that is not in ``keys``. Used when a snapshot is restored."""
         for key in [key for key in self._gathered if key not in keys]:
             self.kernel.cancel(self._gathered.pop(key))
         for _ in range(len(self.queue)):
@@ -165,8 +165,8 @@ class Worker:
             self.wakeup.set()
 
     def gather(self, key: str) -> None:
-        """Queue a key after the controller's ``late_ns``, so that changes in that time cause one reconcile."""
-        # Not the queue's own delay: that is replaced when a reconcile ends, and this change may have come after it began.
+        """Enqueue a key after the controller's batching delay (``late_ns``), so that all changes in that time cause one reconcile."""
+        # Use a separate timer: a finishing reconcile overwrites the queue's delay for its key, which would lose a change made meanwhile.
         if key not in self._gathered:
             self._gathered[key] = self.kernel.after(self.controller.late_ns, self._gathered_up, key)
 

@@ -1,4 +1,7 @@
-"""What faults hold on the hosts of a control plane or a quorum. Each method returns what ends its hold."""
+"""Applies faults to the hosts of a control plane or an etcd quorum: power-offs, kills, pauses and network failures.
+
+Each method that starts a fault returns a function that ends it. If several faults cause the same state, it lasts until all have ended.
+"""
 
 from collections.abc import Iterable
 from functools import partial
@@ -14,7 +17,10 @@ OFF, KILLED, PAUSED, ISOLATED, CUT, SLOW, SPLIT = "off", "killed", "paused", "is
 
 
 class HostStates:
-    """A process runs while its host has power and no fault has killed it. If it starts while a fault pauses it, it is paused at once."""
+    """Tracks the active faults of each host, process and link.
+
+    A process runs while its host has power and no fault has killed it. If it starts during a pause fault, it is paused at once.
+    """
 
     def __init__(self, hosts: "Hosts") -> None:
         self._hosts = hosts
@@ -60,7 +66,7 @@ class HostStates:
         return self._holds.hold((CUT, source, destination), partial(on_links, cut), partial(on_links, mend))
 
     def slow(self, name: str, other: str, latency_ns: int) -> End:
-        """Set the latency between two hosts. Of several, the highest counts."""
+        """Set the latency between two hosts. If several faults slow the same link, the highest latency applies."""
 
         def set_latency(latency_ns: int) -> None:
             self._hosts[name].slow_link(other, Nanoseconds(latency_ns))
@@ -73,7 +79,7 @@ class HostStates:
         split = tuple(tuple(group) for group in groups)
         return self._holds.hold((SPLIT, split), partial(self._hosts.add_partition, split), partial(self._hosts.remove_partition, split))
 
-    # -- manual repairs, which end a state whichever faults hold it --
+    # -- manual repairs, which take effect even if the faults are still active --
 
     def restart(self, name: str, process: str | None = None) -> None:
         """Power on a host and start all its processes, or start one."""

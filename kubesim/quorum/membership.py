@@ -1,4 +1,7 @@
-"""The methods of ``Quorum`` that show and change its members."""
+"""The methods of ``Quorum`` that show and change its members.
+
+A member's ``place`` is its address in the simulated network: its name followed by ``PLACE_SUFFIX``.
+"""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -17,13 +20,13 @@ ADMIN = "quorum-admin"  # the host from which changes of membership are sent
 
 
 class MemberStatus(NamedTuple):
-    """What a member believes at present.
+    """A member's current view of its own state, which may be stale.
 
     Attributes:
         state: ``"leader"``, ``"follower"``, ``"candidate"``, ``"paused"``, ``"down"`` or ``"removed"``.
         term: Its Raft term.
         revision: The revision of its store.
-        is_learner: Whether it has no vote, according to the member that has come furthest.
+        is_learner: Whether it is a non-voting member, according to the member with the highest applied index.
     """
 
     state: str
@@ -47,13 +50,13 @@ class Membership:
     @property
     @exclusive
     def leader(self) -> str | None:
-        """The running member that leads the highest term, or None. After a partition it may not know yet that it has lost its majority."""
+        """The running leader with the highest term, or None. After a partition it may not know yet that it has lost its majority."""
         member = self._environment.etcd.leader
         return None if member is None else member_name(member.name)
 
     @exclusive
     def status(self, member: str) -> MemberStatus:
-        """Look into a member, without a request. Raises ValueError for an unknown name."""
+        """Read a member's state directly, without sending a request. Raises ValueError for an unknown name."""
         found = self._environment.member(member)
         raft = found.node.raft
         role = "leader" if raft.role == LEADER else "follower" if raft.role == FOLLOWER else "candidate"
@@ -62,7 +65,7 @@ class Membership:
         return MemberStatus(state, raft.term, found.state.store.revision, info is not None and info.is_learner)
 
     def _configuration(self) -> dict[str, MemberInfo]:
-        """The members by place. One that restarts applies its log again, so additions and removals are collected from all."""
+        """Return the members by address. Merges all members' views, since a restarted member's is stale until it has replayed its log."""
         members = [machine.member for machine in self._environment.etcd.machines.values()]
         members.sort(key=lambda member: member.applied_index)
         removed = {member_id for member in members for member_id in member.members.removed}
@@ -102,7 +105,7 @@ class Membership:
         self._ask_leader(("member_promote", self._environment.member(member).member_id))
 
     def remove_member(self, member: str) -> None:
-        """Remove a member for good. It stops a second after it has learned of that."""
+        """Remove a member permanently. It shuts down one second after it learns of its removal."""
         member_id = self._environment.member(member).member_id
         if self.members == [member]:
             raise ValueError(f"{member} is the last member, and cannot be removed")
@@ -138,7 +141,7 @@ class Membership:
 
     @exclusive
     def _start_when_added(self, place: str) -> None:
-        """Look again every election timeout, as an operator would."""
+        """After an add with an unknown outcome, check once per election timeout, and start the member when the add has been applied."""
         environment = self._environment
         self._start_added()
         if place not in environment.places:

@@ -1,4 +1,8 @@
-"""Running containers: exits, resource usage, OOM kills and probes, as the Pod's behaviour model decides them."""
+"""Running containers: exits, resource usage, OOM kills and probes, as the Pod's behaviour model decides them.
+
+``index`` is a container's position in the Pod's state, and ``attempt`` identifies one start of it. ``stays`` is true if the container is
+expected to keep running. A ``Call`` is a tuple in which the Pod's state machine requests an action.
+"""
 
 
 from collections.abc import Mapping
@@ -36,7 +40,7 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
 
 
 def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, stays: bool) -> None:
-    """Set the time at which a running container ends by itself, in place of an earlier one."""
+    """Schedule the time at which a running container exits by itself. Cancels any exit that was scheduled before."""
     node, container = worker.node, worker.state.containers[index]
     behaviour = worker.behaviour.of(container.facts.name)
     if container.exit_timer:
@@ -45,7 +49,7 @@ def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, sta
     if run is not None:
         end_ns = max(started_ns + run[0], node.kernel.now_ns)
         reason = "Completed" if run[1] == 0 else "Error"
-        # "sleep" is the usual way to keep a container up, so its end must not keep the cluster from being idle.
+        # "sleep" is the usual way to keep a container up, so the pending exit of a sleep must not stop the cluster counting as idle.
         ending = container.facts.ending if behaviour.run_for_ns is None else None
         is_idle = ending is not None and 0 < ending.after_ns <= run[0] and (stays or ending.after_ns >= HOUR)
         priority = PRIORITY_STANDING if is_idle else PRIORITY_NORMAL
@@ -63,7 +67,7 @@ def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int,
 
 
 def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
-    """What a container uses since its start, by resource: its behaviour's curves, with its share of a demand for memory."""
+    """Return a container's usage over time since its start, by resource: its behaviour's curves, with ``added_bytes`` added to memory."""
     curves = worker.behaviour.of(container).usage
     added_bytes = worker.added_bytes(container)
     if not added_bytes:
@@ -108,7 +112,7 @@ def stop_container(worker: PodContext, call: Call) -> None:
 
 
 def schedule_probe(worker: PodContext, call: Call) -> None:
-    """Run a probe at the time of the call."""
+    """Schedule a probe for the time given in ``call``."""
     _, index, attempt, kind, time_ns = call
     worker.node.kernel.at(time_ns, _probe, worker, index, attempt, kind)
 
@@ -123,7 +127,7 @@ def _probe(worker: PodContext, index: int, attempt: int, kind: int) -> None:
 
 
 def schedule_ready(worker: PodContext, call: Call) -> None:
-    """Mark a container ready at the time of the call."""
+    """Schedule a container to become ready at the time given in ``call``."""
     _, index, attempt, time_ns = call
     worker.node.kernel.at(time_ns, _ready, worker, index, attempt)
 

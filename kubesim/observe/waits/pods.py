@@ -1,4 +1,4 @@
-"""Why a Pod does not run."""
+"""Explains why Pods are not running. Each reason is a phrase that completes "waits for ..."."""
 
 import re
 from collections import Counter
@@ -22,7 +22,11 @@ _CLAIM_NAME = re.compile(r'^.*?"[^"]*"(?: is forbidden| is invalid)?: ')
 def pod_waits(
     objects: Lister, drivers: Collection[str], schedulers: Collection[str], on_nodes: Mapping[str, str]
 ) -> tuple[list[Wait], dict[str, str]]:
-    """Return the waits of Pods, grouped by owner and cause, and by owner why a kubelet ended one of its Pods."""
+    """Return one ``Wait`` per owner and reason, and a map from each owner of a failed Pod to the cause of that failure.
+
+    ``drivers`` are the volume types that have a driver, and ``schedulers`` are the names of the running schedulers. ``on_nodes`` maps a
+    Pod's ``namespace/name`` to a reason from its kubelet, which takes precedence over the reason derived from its status.
+    """
     counts: Counter[tuple[str, str]] = Counter()
     failures: dict[str, str] = {}
     owners, claims = _Owners(objects), _Claims(objects)
@@ -53,7 +57,7 @@ def _failure(status: Object) -> str:
 
 
 class _Claims:
-    """Adds to a Pod's wait why its ResourceClaims are not created or not allocated."""
+    """Extends the reason why a Pod is waiting with the cause of its missing or unallocated ResourceClaims."""
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects

@@ -1,4 +1,6 @@
-"""ImageLocality: prefer nodes that have the Pod's images, the more so the more nodes have them.
+"""ImageLocality: prefer nodes that already have the Pod's images.
+
+Each image counts with its size times the fraction of nodes that have it. A row is a node's index in the scheduler's node table.
 
 Upstream: plugins/imagelocality/image_locality.go.
 """
@@ -43,7 +45,7 @@ def normalized(image: str) -> str:
 
 
 class ImageLocality(Plugin):
-    """Scores nodes by the size of the Pod's images that they have."""
+    """Scores nodes by the total size of the Pod's images that are already on the node."""
 
     name = "ImageLocality"
     extends = frozenset({"preScore", "score"})
@@ -54,6 +56,7 @@ class ImageLocality(Plugin):
         return images_of(pod.facts.spec)
 
     def version(self, state: Images) -> Hashable:
+        """Return a token that changes whenever the cached scores for these images may change."""
         table = self.table
         versions = [table.images.version(name) for name in state.names]
         return (*versions, table.node_count) if any(versions) else 0
@@ -75,6 +78,7 @@ class ImageLocality(Plugin):
         return table.take(scores, rows)
 
     def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
+        """Return the same scoring as a step of the compiled scheduler; no step if every node would score 0."""
         names, container_count = images_of(pod.facts.spec)
         shares = [(image.rows, self._share(image.size, image.rows.size)) for image in map(self.table.images.get, names) if image]
         if not container_count or sum([share for _, share in shares]) <= SUM_MIN:
@@ -91,7 +95,7 @@ class ImageLocality(Plugin):
         return SCORE_MAX * (max(SUM_MIN, min(total, sum_max)) - SUM_MIN) // (sum_max - SUM_MIN)
 
     def _share(self, size: int, row_count: int) -> int:
-        """trunc(size * (nodes that have it / all nodes)) in float64."""
+        """Scale an image's size by the fraction of nodes that have it. Computed in float64 and truncated, as upstream does."""
         return int(size * (row_count / self.table.node_count))
 
 

@@ -1,4 +1,8 @@
-"""One run of a scenario under a plan of faults."""
+"""Runs a test scenario once on a new cluster, injects the planned faults, and records the first failure.
+
+A scenario is the user's test function, and a step is one of its ``run_*`` calls. A plan lists the faults to inject (``plan.py``).
+A program is a controller under test that runs as an external process.
+"""
 
 import traceback
 from collections.abc import Callable, Iterator, Sequence
@@ -46,14 +50,14 @@ class Setup:
     max_writes: int
     selection: Selection = field(default_factory=Selection)
     steps: int = 0  # if not 0, the scenario ends after this many steps
-    variation: int = 0  # if not 0: other generated values, times and revisions
+    variation: int = 0  # if not 0, varies the seed and shifts times and revisions
     shuffles_work: bool = False
-    is_patient: bool = False  # each step also waits for convergence
+    is_patient: bool = False  # if True, each step also waits until the cluster has converged
     wall_clock_ns: Callable[[], int] | None = None  # if set, each cluster starts at the time that this returns
 
 
 class NeedsWallClock(BaseException):
-    """Raised to repeat a run at today's date, because the scenario started a program on the real clock.
+    """Raised to repeat a run at today's date, because the scenario started an external controller that uses the real clock.
 
     Its argument is a function that reads the wall clock.
     """
@@ -64,7 +68,7 @@ class _Stop(BaseException):
 
 
 class ExploredCluster(Cluster):
-    """The cluster that a scenario gets: it tells its run where each step begins and ends."""
+    """The cluster that is passed to a scenario. It reports the start and end of each step to its ``Run``."""
 
     _explored: "Run"
 
@@ -72,7 +76,7 @@ class ExploredCluster(Cluster):
         """See ``Cluster.add_operator``."""
         controller = super().add_operator(*arguments, **options)
         if isinstance(controller, ExternalProgram):
-            if isinstance(self.apiserver, ApiServer):  # a program's steps take minutes, and a stale restart has to reach across them
+            if isinstance(self.apiserver, ApiServer):  # delay compaction: a stale-restart fault needs revisions from minutes ago
                 self.apiserver.compactor.interval_ns = 1000 * HOUR
             if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
                 raise NeedsWallClock(controller.wall_clock_ns)
@@ -96,7 +100,7 @@ class ExploredCluster(Cluster):
                 with suppress(NotConverged):
                     super().run_until(lambda _: run.is_held or self.converged, timeout)
                 if run.is_held:
-                    return super().run_for("1s")  # convergence would wait for the held cache
+                    return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
             return super().run_until_converged(self._extended(timeout), progress)
 
     def _extended(self, timeout: Duration) -> int:
@@ -104,14 +108,14 @@ class ExploredCluster(Cluster):
 
 
 class Run:
-    """A scenario on a new cluster. ``with run.cluster:`` closes it.
+    """One execution of a scenario on a new cluster. Use ``with run.cluster:`` to close the cluster.
 
     Attributes:
-        finding: What went wrong while it ran.
+        finding: The first failure, or None.
         is_overtaken: Whether the scenario went on while the controller was still recovering from a fault.
-        is_interrupted: Whether the scenario raised at such a moment, which is no verdict on the controller.
-        is_held: Whether a fault has begun to hold a cache until a later step.
-        unseen_steps: The steps that the controller missed.
+        is_interrupted: Whether the scenario raised after ``is_overtaken`` was set. This does not count as a failure of the controller.
+        is_held: Whether a fault has stalled one of the controller's watches until a later step.
+        unseen_steps: The steps during which the controller was crashed or paused.
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
     """
 
@@ -122,7 +126,7 @@ class Run:
         self.is_overtaken = self.is_interrupted = self.is_held = False
         self.unseen_steps = range(0)
         self.step_states: dict[int, State] = {}
-        self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # invariants that always got a 404
+        self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # invariants that only ever raised 404
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
         cluster._explored = self
         self._supervisor = cluster.supervisor
@@ -168,7 +172,7 @@ class Run:
                 self._settle()
 
     def linger(self) -> None:
-        """Let another hour pass, for controllers that repair by a periodic resync."""
+        """Run for another virtual hour, so that controllers that rely on a periodic resync can repair the state."""
         with self._judged():
             for controller in self._supervisor.controllers.values():
                 controller.linger()
@@ -202,6 +206,7 @@ class Run:
 
     @contextmanager
     def _judged(self) -> Iterator[None]:
+        """Catch the failures of the enclosed code and record them in ``finding`` or ``is_interrupted``."""
         try:
             yield
         except _Stop:
@@ -227,7 +232,7 @@ class Run:
     @contextmanager
     def step(self) -> Iterator[None]:
         """Wrap one step of the scenario, and inject the faults that are planned before and after it."""
-        if in_process(self.cluster.kernel):  # a spawned function that waits is no step of the scenario
+        if in_process(self.cluster.kernel):  # a ``run_*`` call from a spawned function does not count as a step
             yield
             return
         trace, controllers = self.trace, self._supervisor.controllers
@@ -286,12 +291,14 @@ class Run:
                     self._stay_away(each)
 
     def _stay_away(self, fault: Injection) -> None:
+        """Crash or pause the controller until ``fault.through`` steps have finished."""
         [number] = self.cluster.faults.start({"fault": "pause" if fault.kind == "pause" else "crash", "component": fault.user})
         self._return = lambda: self.cluster.faults.end(number)
         self.unseen_steps = range(self.trace.step, fault.through)
         self.is_overtaken = True
 
     def _come_back(self) -> None:
+        """End the fault that ``_stay_away`` started, if any, one second from now."""
         if self._return is not None:
             self.cluster.kernel.after(SECOND, self._return)
             self._return = None
@@ -346,7 +353,7 @@ def _is_hot(error: NotConverged) -> bool:
 
 
 def _is_failure(error: BaseException) -> bool:
-    """Whether an exception is a failed check. That of ``pytest.fail`` is not an Exception; hypothesis' ``assume`` must propagate."""
+    """Whether an exception is a failed check. True for ``pytest.fail`` (a BaseException), false for Hypothesis's own exceptions."""
     return type(error).__name__ == "Failed" or (isinstance(error, Exception) and not type(error).__module__.startswith("hypothesis."))
 
 
