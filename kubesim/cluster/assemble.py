@@ -5,7 +5,6 @@ Each component has its own API client, so audit, trace and timeline name the act
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.allocators import SERVICE_CIDR
@@ -90,7 +89,8 @@ class LocalControlPlane:
         """Kill a component; return the function that restarts it."""
         if component in SERVERS:
             return self.pause(component, host)
-        return self._holds.hold((CRASHED, component), partial(self._kill, component), self._apply_holds)
+        self._kill(component)  # also if it has crashed before: the known-bug scenarios start their own replacement
+        return self._holds.hold((CRASHED, component), lambda: None, self._apply_holds)
 
     def _kill(self, component: str) -> None:
         for link in self.links:
