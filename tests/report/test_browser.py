@@ -53,7 +53,7 @@ def results():
 
 def test_a_run_with_markup_in_its_labels(browser, tmp_path, results):
     marked = replace(results, nodes=Table({**results.nodes.columns, "zone": [MARKUP] * 2}), warnings=[MARKUP])
-    show(browser, tmp_path / "run.html", marked.report(MARKUP).render(), charts=6)
+    show(browser, tmp_path / "run.html", marked.report(MARKUP).render(), charts=7)
     assert texts(browser, ".answer") == ["4 of 5 Pods scheduled, on 2 of 2 nodes; 1 still without a node."]
     assert texts(browser, "h1, li, .wide .xtick text") == [MARKUP] * 3
     assert texts(browser, ".annotation") == ["fail-node"] * 4
