@@ -31,7 +31,7 @@ class Trial:
     >>> from kubesim import SchedulingEngine
     >>> engine = SchedulingEngine()
     >>> with engine.trial() as trial:
-    ...     trial.add_node(builders.node("extra", cpu="4"))
+    ...     trial.add_node(builders.node("extra", cpu="4", memory="16Gi", pods="110"))
     ...     trial.place(builders.pod("web", cpu="1")).node_name
     'extra'
     >>> engine.nodes()
