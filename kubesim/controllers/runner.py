@@ -54,7 +54,7 @@ class ControllerManager:
         self.kernel = kernel
         self.link = link
         self.busy_ns = busy_ns
-        self.new_ration = partial(Ration, reports_per_second, reports_burst)
+        self.new_ration: Callable[[], Ration] = partial(Ration, reports_per_second, reports_burst)
         self.informers = InformerFactory(link)
         self.caches = Caches(self.informers.informer, self.informers.when_needed)
         self.observers: list[Observer] = []  # called before each reconcile

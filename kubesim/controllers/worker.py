@@ -13,6 +13,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from kubesim._core.support.delivery import KeyHandler
+from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
 from kubesim.client.informer import ADDED, GONE, Informer, told_by
@@ -21,7 +22,7 @@ from kubesim.controllers.contract import Controller, Mapper
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.execution import Execution
 from kubesim.controllers.ration import Ration
-from kubesim.kernel import Wakeup
+from kubesim.kernel import Kernel, Wakeup
 from kubesim.types import Object
 
 if TYPE_CHECKING:
@@ -54,11 +55,11 @@ class Worker:
     def __init__(self, manager: ControllerManager, controller: Controller) -> None:
         self.manager = manager
         self.controller = controller
-        self.kernel = manager.kernel
-        self.link = manager.link
-        self.user = controller.name
+        self.kernel: Kernel = manager.kernel
+        self.link: Link = manager.link
+        self.user: str = controller.name
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
-        self.reads_own_writes = manager.reads_own_writes
+        self.reads_own_writes: bool = manager.reads_own_writes
         self.reserved: set[str] = set()  # keys that hold a token of the rate limiter for their next status update
         self.reconcile_count = 0
         self._gathered: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``gather``
