@@ -122,11 +122,11 @@ def watches(served: Served) -> int:
     return sum(int(float(line.rpartition(" ")[2])) for line in text.splitlines() if line.startswith("apiserver_longrunning_requests{"))
 
 
-def open_watch(served: Served) -> socket.socket:
+def open_watch(served: Served, query: str = "") -> socket.socket:
     """A watch whose first event has come."""
     host, _, port = served.address.partition(":")
     stream = served.context.wrap_socket(socket.create_connection((host, int(port)), 30), server_hostname=host)
-    stream.sendall(f"GET {MAPS}?watch=1 HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {ADMIN}\r\n\r\n".encode())
+    stream.sendall(f"GET {MAPS}?watch=1{query} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {ADMIN}\r\n\r\n".encode())
     while b'"ADDED"' not in stream.recv(65536):
         pass
     return stream
@@ -151,7 +151,7 @@ def test_a_watcher_that_does_not_read_and_one_that_vanishes(served: Served) -> N
 
 
 def test_a_watch_outlives_hours_of_the_cluster(served: Served) -> None:
-    stream = open_watch(served)
+    stream = open_watch(served, "&timeoutSeconds=86400")  # by default it ends after 30 minutes
     assert ask(served, "POST", "/kubesim/advance", b'{"duration": "6h"}')[0] == 200  # seventy compactions
     assert ask(served, "PATCH", f"{MAPS}/a", b'{"data": {"k": "hours later"}}', "application/merge-patch+json")[0] == 200
     seen = b""
