@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from kubesim import Cluster
@@ -17,6 +17,7 @@ POLICIES = ("Allow", "Forbid", "Replace")
 
 
 @settings(max_examples=15, deadline=None)
+@example(0, 20, [("crash", 5), ("hold jobs.batch", 30)])  # the manager of the first start must not survive the crash
 @given(
     st.integers(0, 2**32),
     st.sampled_from([20, 90, 200]),

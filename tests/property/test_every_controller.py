@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 import pytest
-from hypothesis import given, note, settings
+from hypothesis import example, given, note, settings
 from hypothesis import strategies as st
 
 from kubesim.apiserver.requests import Request
@@ -230,6 +230,7 @@ def test_the_end_does_not_hang_on_the_seed(seed: int) -> None:
 
 
 @settings(max_examples=10, deadline=None)
+@example(0, ([(("hold", "pods"), 0.0)], [(("crash",), 0.0)], [(("hold", "pods"), 0.0)]))
 @given(st.integers(0, 2**32), st.tuples(SCHEDULES, SCHEDULES, SCHEDULES))
 def test_the_end_is_that_of_a_run_without_faults(seed: int, schedules: tuple[list[Any], ...]) -> None:
     trial = Trial(seed)
