@@ -199,8 +199,8 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         self.apiserver.outside.functions.simulated.listeners.append(self.warnings.append)
         self.parts.kubelets.on_warning.append(self.warnings.append)
         self._intern = Interner()
-        self._applier = Applier(self.apiserver, self.parts.kubelets, lambda request: spawned.send(self.supervisor, request))
         self.supervisor = Supervisor(self.parts)
+        self._applier = Applier(self.apiserver, self.parts.kubelets, partial(spawned.send, self.supervisor))
         self._is_served = parts is not None
         self.journal = Journal(self.kernel)
         self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None)

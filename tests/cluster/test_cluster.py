@@ -1,5 +1,7 @@
 """The Cluster object: time, objects, nodes, what can be seen."""
 
+import weakref
+
 import pytest
 
 from kubesim import ApiError, Cluster, NotConverged
@@ -159,3 +161,11 @@ def test_an_update_rolls_through() -> None:
     cluster.run_until_converged()
     assert {each["spec"]["containers"][0]["image"] for each in cluster.list("Pod")} == {"docker.io/library/redis:7.4"}
     assert sorted(each["spec"]["replicas"] for each in cluster.list("ReplicaSet")) == [0, 4]
+
+
+def test_a_cluster_is_in_no_reference_cycle() -> None:
+    """Otherwise its parts outlive the young collection at the start of the next one, and each small cluster costs a full collection."""
+    cluster = Cluster(nodes=1).run_until_converged()
+    reference = weakref.ref(cluster)
+    del cluster
+    assert reference() is None
