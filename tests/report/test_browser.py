@@ -54,10 +54,11 @@ def results():
 def test_a_run_with_markup_in_its_labels(browser, tmp_path, results):
     marked = replace(results, nodes=Table({**results.nodes.columns, "zone": [MARKUP] * 2}), warnings=[MARKUP])
     show(browser, tmp_path / "run.html", marked.report(MARKUP).render(), charts=7)
-    assert texts(browser, ".answer") == ["4 of 5 Pods scheduled, on 2 of 2 nodes; 1 still without a node."]
+    answer = "Deployment default/web was always available. 4 of 5 Pods scheduled, on 2 of 2 nodes; 1 still without a node."
+    assert texts(browser, ".answer") == [answer]
     assert texts(browser, "h1, li, .wide .xtick text") == [MARKUP] * 3
-    assert texts(browser, ".annotation") == ["fail-node"] * 4
-    assert "Insufficient cpu" in texts(browser, "td")[0]
+    assert texts(browser, ".annotation") == ["fail-node"] * 5
+    assert any("Insufficient cpu" in cell for cell in texts(browser, "td"))
 
 
 def test_a_comparison_as_a_notebook_shows_it(browser, tmp_path):
