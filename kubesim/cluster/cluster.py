@@ -4,6 +4,7 @@ Objects go in and come out as plain dicts. Arguments are copied and results belo
 the store's. Time passes only in the ``run_*`` methods, in ``drain``, and in requests to a multi-host control plane.
 """
 
+import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import cache, cached_property, partial
@@ -200,7 +201,8 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         self.parts.kubelets.on_warning.append(self.warnings.append)
         self._intern = Interner()
         self.supervisor = Supervisor(self.parts)
-        self._applier = Applier(self.apiserver, self.parts.kubelets, partial(spawned.send, self.supervisor))
+        cluster = weakref.proxy(self)  # a server replaces the supervisor later; a strong reference would be a cycle
+        self._applier = Applier(self.apiserver, self.parts.kubelets, lambda request: spawned.send(cluster.supervisor, request))
         self._is_served = parts is not None
         self.journal = Journal(self.kernel)
         self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None)
