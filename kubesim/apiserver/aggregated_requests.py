@@ -22,7 +22,7 @@ PATCH_TYPES = {
     "json": "application/json-patch+json", "merge": "application/merge-patch+json",
     "strategic": "application/strategic-merge-patch+json", "apply": "application/apply-patch+yaml",
 }  # fmt: skip
-QUERY = (
+QUERY_OPTIONS = (
     "labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch", "fieldManager", "fieldValidation",
     "gracePeriodSeconds", "propagationPolicy",
 )  # fmt: skip
@@ -30,7 +30,10 @@ UNAVAILABLE = "the server is currently unable to handle the request"
 
 
 def handle(services: "ApiServices", request: Request) -> Generator[Any, Any, Any]:
-    """The handler that forwards a request to the backend of its resource. Raises ApiError; 404 if no backend serves it."""
+    """Forward a request to the aggregated API server of its resource. Raises ApiError; 404 if none serves it.
+
+    Like every request handler, this is a generator. It yields ``("ask", HTTP request)`` and is resumed with the reply.
+    """
     plural, _, group = request.resource.partition(".")
     found = services.find(group, plural)
     if found is None:
@@ -41,7 +44,7 @@ def handle(services: "ApiServices", request: Request) -> Generator[Any, Any, Any
     reply = yield ("ask", _http_request(backend, f"/apis/{group}/{version}", plural, request))
     if reply.failure:
         raise ApiError(503, "ServiceUnavailable", UNAVAILABLE, {"causes": [{"message": reply.failure}]})
-    return _outcome(reply.status, reply.body)
+    return _decode_response(reply.status, reply.body)
 
 
 def _http_request(backend: "Backend", prefix: str, plural: str, request: Request) -> Any:
@@ -49,24 +52,27 @@ def _http_request(backend: "Backend", prefix: str, plural: str, request: Request
     parts = ["namespaces", request.namespace] if request.namespace else []
     parts += [part for part in (plural, name, request.subresource) if part]
     options = request.options
-    query = {key: str(options[key]) for key in QUERY if options.get(key) not in (None, "")}
+    query = {key: str(options[key]) for key in QUERY_OPTIONS if options.get(key) not in (None, "")}
     query |= {key: value for key, value in (("dryRun", "All"), ("force", "true")) if options.get(key)}
     namespace, service, port = backend.place
-    url = f"https://{service}.{namespace}.svc:{port}{prefix}/{'/'.join(map(quote, parts))}{'?' if query else ''}{urlencode(query)}"
+    path = "/".join(map(quote, parts))
+    url = f"https://{service}.{namespace}.svc:{port}{prefix}/{path}{'?' if query else ''}{urlencode(query)}"
     user = options.get("userInfo") or {"username": request.user, "groups": ["system:authenticated"]}
     type_ = PATCH_TYPES[options.get("patchType", "strategic")] if request.verb == "patch" else "application/json"
     return backend.question(url, user, METHODS.get(request.verb, "DELETE"), request.obj, content_type=type_)
 
 
-def _outcome(status: int, body: bytes) -> Object:
+def _decode_response(status: int, body: bytes) -> Object:
+    """Return the object in an HTTP response, or raise the ApiError that the response stands for."""
     try:
-        found = orjson.loads(body)
+        document = orjson.loads(body)
     except orjson.JSONDecodeError:
-        found = None
-    is_object = isinstance(found, dict)
+        document = None
+    is_object = isinstance(document, dict)
     if 200 <= status < 300 and is_object:
-        return dict(found)
-    if is_object and found.get("kind") == "Status":
-        raise ApiError(found.get("code") or status, found.get("reason") or "", found.get("message") or "", found.get("details") or {})
+        return dict(document)
+    if is_object and document.get("kind") == "Status":
+        code = document.get("code") or status
+        raise ApiError(code, document.get("reason") or "", document.get("message") or "", document.get("details") or {})
     text = body.decode(errors="replace").strip()
     raise ApiError(status if status >= 400 else 500, "", text or f"the server responded with the status code {status}", {})

@@ -4,7 +4,7 @@ An address is allocated by creating an IPAddress object with that name, as upstr
 upstream's RangeAllocation, updated by compare-and-put.
 
 Both allocators draw at random from a seeded stream. They avoid the low band that upstream reserves for Services that request a specific
-address or port, and fall back to a scan after repeated collisions.
+address or port, and fall back to a scan after repeated collisions. Their methods are generators that yield etcd requests.
 
 Upstream: pkg/registry/core/service/{ipallocator,portallocator}.
 """
@@ -15,18 +15,18 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim._core.kernel.random import Stream
-from kubesim.apiserver.metadata import stamp
+from kubesim.apiserver.metadata import set_resource_version
 from kubesim.types import Object
 
 SERVICE_CIDR = "10.96.0.0/12"
 PORT_MIN, PORT_MAX = 30_000, 32_767
 PORTS_KEY = b"/registry/ranges/servicenodeports"
 ADDRESSES_PREFIX = "/registry/ipaddresses/"
-DRAWS_MAX = 64
-WRITES_MAX = 16
+DRAWS_MAX = 64  # random tries before the range is scanned
+WRITES_MAX = 16  # compare-and-put attempts on the record of node ports
 
 
-class Taken(Exception):
+class AllocationError(Exception):
     """An address or port cannot be allocated. The message is upstream's."""
 
 
@@ -39,7 +39,7 @@ _network_of = lru_cache(1)(ipaddress.IPv4Network)
 
 
 class AddressAllocator:
-    """Addresses of one IPv4 network."""
+    """Allocates the cluster IPs of one IPv4 network."""
 
     def __init__(self, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
         self._network = _network_of(cidr)
@@ -48,21 +48,21 @@ class AddressAllocator:
         self._size = size
         self._static_size = min(max(16, size // 16), 256)
 
-    def take(self, address: str, obj: Object) -> Generator[Any, Any, None]:
-        """Allocate ``address`` by creating ``obj``, its IPAddress. Raises Taken."""
+    def allocate(self, address: str, obj: Object) -> Generator[Any, Any, None]:
+        """Allocate ``address`` by creating ``obj``, its IPAddress. Raises AllocationError."""
         try:
             inside = ipaddress.IPv4Address(address) in self._network
         except ValueError:
             inside = False
         if not inside:
-            raise Taken("the provided network does not match the current range")
+            raise AllocationError("the provided network does not match the current range")
         revision = yield ("put_if", address_key(address), obj, 0)
         if not revision:
-            raise Taken("provided IP is already allocated")
-        stamp(obj, revision)
+            raise AllocationError("provided IP is already allocated")
+        set_resource_version(obj, revision)
 
-    def draw(self) -> Generator[Any, Any, str]:
-        """Find a free address, without allocating it. Raises Taken if the range is full."""
+    def find_free(self) -> Generator[Any, Any, str]:
+        """Find a free address, without allocating it. Raises AllocationError if the range is full."""
         first = int(self._network.network_address) + 1
         for _ in range(DRAWS_MAX):
             address = str(ipaddress.IPv4Address(first + self._static_size + self._stream.below(self._size - self._static_size)))
@@ -72,13 +72,13 @@ class AddressAllocator:
             address = str(ipaddress.IPv4Address(first + offset))
             if (yield ("get", address_key(address))) is None:
                 return address
-        raise Taken("range is full")
+        raise AllocationError("range is full")
 
     def release(self, address: str) -> Generator[Any, Any, None]:
         """Free an address."""
-        found = yield ("get", address_key(address))
-        if found is not None:
-            yield ("delete_if", address_key(address), found.mod_revision)
+        stored = yield ("get", address_key(address))
+        if stored is not None:
+            yield ("delete_if", address_key(address), stored.mod_revision)
 
 
 class PortAllocator:
@@ -89,36 +89,37 @@ class PortAllocator:
         size = PORT_MAX - PORT_MIN + 1
         self._static_size = min(max(16, size // 32), 128)
 
-    def take(self, ports: Iterable[int], count: int, owner: str, dry_run: bool) -> Generator[Any, Any, list[int]]:
-        """Allocate the given ports and ``count`` random ones, and return the latter. Raises Taken, with the message "PORT:reason"."""
-        wanted = list(ports)
-        if not wanted and not count:
+    def allocate(self, ports: Iterable[int], count: int, owner: str, dry_run: bool) -> Generator[Any, Any, list[int]]:
+        """Allocate ``ports`` and ``count`` random ones, and return the latter. Raises AllocationError("PORT:reason")."""
+        requested = list(ports)
+        if not requested and not count:
             return []
         for _ in range(WRITES_MAX):
-            found = yield ("get", PORTS_KEY)
-            taken: dict[int, str] = {} if found is None else found.value["ports"]
-            for port in wanted:
+            stored = yield ("get", PORTS_KEY)
+            allocated: dict[int, str] = {} if stored is None else stored.value["ports"]
+            for port in requested:
                 if not PORT_MIN <= port <= PORT_MAX:
-                    raise Taken(f"{port}:provided port is not in the valid range. The range of valid ports is {PORT_MIN}-{PORT_MAX}")
-                if port in taken:
-                    raise Taken(f"{port}:provided port is already allocated")
-            chosen = self._choose(taken, wanted, count)
+                    why = f"provided port is not in the valid range. The range of valid ports is {PORT_MIN}-{PORT_MAX}"
+                    raise AllocationError(f"{port}:{why}")
+                if port in allocated:
+                    raise AllocationError(f"{port}:provided port is already allocated")
+            chosen = self._choose(allocated, requested, count)
             if dry_run:
                 return chosen
-            record = {"ports": {**taken, **dict.fromkeys((*wanted, *chosen), owner)}}
-            if (yield ("put_if", PORTS_KEY, record, 0 if found is None else found.mod_revision)):
+            record = {"ports": {**allocated, **dict.fromkeys((*requested, *chosen), owner)}}
+            if (yield ("put_if", PORTS_KEY, record, 0 if stored is None else stored.mod_revision)):
                 return chosen
-        raise Taken("0:the record of node ports keeps changing")
+        raise AllocationError("0:the record of node ports keeps changing")
 
-    def _choose(self, taken: dict[int, str], wanted: list[int], count: int) -> list[int]:
+    def _choose(self, allocated: dict[int, str], requested: list[int], count: int) -> list[int]:
         chosen: list[int] = []
         low, size = PORT_MIN + self._static_size, PORT_MAX + 1 - PORT_MIN - self._static_size
         while len(chosen) < count:
             drawn = (low + self._stream.below(size) for _ in range(DRAWS_MAX))
-            free = (port for port in (*drawn, *range(low, PORT_MAX + 1), *range(PORT_MIN, low)) if port not in taken)
-            port = next((port for port in free if port not in wanted and port not in chosen), None)
+            free = (port for port in (*drawn, *range(low, PORT_MAX + 1), *range(PORT_MIN, low)) if port not in allocated)
+            port = next((port for port in free if port not in requested and port not in chosen), None)
             if port is None:
-                raise Taken("0:range is full")
+                raise AllocationError("0:range is full")
             chosen.append(port)
         return chosen
 
@@ -128,9 +129,9 @@ class PortAllocator:
         if not freed:
             return
         for _ in range(WRITES_MAX):
-            found = yield ("get", PORTS_KEY)
-            if found is None:
+            stored = yield ("get", PORTS_KEY)
+            if stored is None:
                 return
-            left = {port: owner for port, owner in found.value["ports"].items() if port not in freed}
-            if (yield ("put_if", PORTS_KEY, {"ports": left}, found.mod_revision)):
+            remaining = {port: owner for port, owner in stored.value["ports"].items() if port not in freed}
+            if (yield ("put_if", PORTS_KEY, {"ports": remaining}, stored.mod_revision)):
                 return

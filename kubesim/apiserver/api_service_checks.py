@@ -17,25 +17,25 @@ RESOURCES = "io.k8s.apimachinery.pkg.apis.meta.v1.APIResourceList"
 ROUTED_TYPES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
-def obstacle(place: tuple[str, str, int], service: Object | None, slices: Iterable[Object]) -> tuple[str, str] | None:
+def obstacle(reference: tuple[str, str, int], service: Object | None, slices: Iterable[Object]) -> tuple[str, str] | None:
     """The reason and message if the backend's Service or endpoints are missing; otherwise None.
 
-    ``place`` is the Service's namespace, name and port. ``slices`` are the EndpointSlices of that namespace.
+    ``reference`` is the Service's namespace, name and port. ``slices`` are the EndpointSlices of that namespace.
     """
-    namespace, name, number = place
+    namespace, name, port_number = reference
     what = f'service/{name} in "{namespace}"'
     if service is None:
         return "ServiceNotFound", f"{what} is not present"
     if service["spec"].get("type") != "ClusterIP":
         return None
-    port = next((each for each in service["spec"].get("ports") or () if each["port"] == number), None)
+    port = next((each for each in service["spec"].get("ports") or () if each["port"] == port_number), None)
     if port is None:
-        return "ServicePortError", f"{what} is not listening on port {number}"
-    own = [each for each in slices if (each["metadata"].get("labels") or {}).get(SERVICE_LABEL) == name]
-    if not own:
+        return "ServicePortError", f"{what} is not listening on port {port_number}"
+    service_slices = [each for each in slices if (each["metadata"].get("labels") or {}).get(SERVICE_LABEL) == name]
+    if not service_slices:
         return "EndpointsNotFound", f"cannot find endpointslices for {what}"
     port_name = port.get("name") or ""
-    if not any(_has_ready_endpoint(each, port_name) for each in own):
+    if not any(_has_ready_endpoint(each, port_name) for each in service_slices):
         return "MissingEndpoints", f'endpointslices for {what} have no addresses with port name "{port_name}"'
     return None
 
@@ -45,19 +45,19 @@ def _has_ready_endpoint(endpoint_slice: Object, port_name: str) -> bool:
     return ready and any((each.get("name") or "") == port_name and each.get("port") for each in endpoint_slice.get("ports") or ())
 
 
-def routed(service: Object, number: int) -> tuple[str, str]:
-    """Resolve a Service to ``("host:port", "")``, or return ``("", error)``."""
+def routed(service: Object, port_number: int) -> tuple[str, str]:
+    """Resolve a Service port to ``("host:port", "")``, or return ``("", error message)``."""
     spec: Mapping[str, Any] = service["spec"]
     type_ = spec.get("type", "")
     if type_ == "ExternalName":
-        return f"{spec['externalName']}:{number}", ""
+        return f"{spec['externalName']}:{port_number}", ""
     if type_ not in ROUTED_TYPES:
         return "", f'unsupported service type "{type_}"'
     if type_ == "ClusterIP" and spec.get("clusterIP") == "None":
         return "", 'cannot route to service with ClusterIP "None"'
-    if all(each["port"] != number for each in spec.get("ports") or ()):
-        return "", f'no service port {number} found for service "{service["metadata"]["name"]}"'
-    return f"{spec.get('clusterIP', '')}:{number}", ""
+    if all(each["port"] != port_number for each in spec.get("ports") or ()):
+        return "", f'no service port {port_number} found for service "{service["metadata"]["name"]}"'
+    return f"{spec.get('clusterIP', '')}:{port_number}", ""
 
 
 def failure(url: str, reply: Reply) -> str:
@@ -72,11 +72,11 @@ def failure(url: str, reply: Reply) -> str:
 def resources_of(reply: Reply) -> list[Object] | None:
     """The entries of the APIResourceList in a reply; None if the body is not a valid one."""
     try:
-        found = orjson.loads(reply.body)
+        document = orjson.loads(reply.body)
     except orjson.JSONDecodeError:
         return None
-    if not isinstance(found, dict) or found.get("kind") != "APIResourceList":
+    if not isinstance(document, dict) or document.get("kind") != "APIResourceList":
         return None
-    if any(problem.kind != "unknown" for problem in schema.check(found, RESOURCES)):
+    if any(problem.kind != "unknown" for problem in schema.check(document, RESOURCES)):
         return None
-    return [entry for entry in schema.clean(found, RESOURCES).get("resources") or () if entry.get("name")]
+    return [entry for entry in schema.clean(document, RESOURCES).get("resources") or () if entry.get("name")]

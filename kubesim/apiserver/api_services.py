@@ -4,7 +4,7 @@ The apiserver watches APIServices and fetches each backend's discovery document.
 becomes the ``Available`` condition, and only available backends get requests. The check is repeated every 30 seconds, and when the
 APIService, its Service or its endpoints change.
 
-``aggregated_requests`` forwards in-process requests, and ``server/apiserver/outbound/forwarding.py`` those over HTTP.
+Forwarding is done elsewhere: by ``aggregated_requests`` for in-process clients, and by ``server/apiserver/outbound`` for HTTP clients.
 
 Upstream: kube-aggregator/pkg/controllers/status/{local,remote}.
 """
@@ -31,7 +31,7 @@ RESOURCE = "apiservices.apiregistration.k8s.io"
 OWN_GROUP = "apiregistration.k8s.io"
 SERVICES, SLICES = "services", "endpointslices.discovery.k8s.io"
 USER = "system:apiserver"
-CHECKER = {"username": "system:kube-aggregator", "groups": ["system:masters"]}
+CHECK_USER = {"username": "system:kube-aggregator", "groups": ["system:masters"]}
 CHECK_NS_MAX = 5 * SECOND
 RETRY_NS_MIN, RETRY_NS_MAX = 5 * MILLISECOND, 30 * SECOND  # the back-off between failing checks, which doubles
 RESYNC_NS = 30 * SECOND
@@ -61,17 +61,19 @@ class Backend:
         return reference["namespace"], reference["name"], reference.get("port", 443)
 
     def question(self, url: str, user: Mapping[str, Any], method: str, body: Any = None, **rest: Any) -> Question:
-        """Build an HTTP request to its Service."""
+        """Build an HTTP request to the backend's Service, on behalf of ``user``."""
         spec = self.service["spec"]
-        authority, is_insecure = b64decode(spec.get("caBundle") or ""), bool(spec.get("insecureSkipTLSVerify"))
-        return Question(url, body, self.place, authority, user=user, method=method, is_insecure=is_insecure, **rest)
+        ca_bundle = b64decode(spec.get("caBundle") or "")
+        is_insecure = bool(spec.get("insecureSkipTLSVerify"))
+        return Question(url, body, self.place, ca_bundle, user=user, method=method, is_insecure=is_insecure, **rest)
 
 
 class ApiServices:
     """The APIServices of one apiserver.
 
     Attributes:
-        backends: Those that name a Service, by group and version.
+        known: All APIService objects, by name.
+        backends: The backends of the APIServices that name a Service, by (group, version).
         observers: Called when the aggregated resources may have changed.
     """
 
@@ -122,7 +124,8 @@ class ApiServices:
         self._publish()
 
     def _publish(self) -> None:
-        found = {}
+        """Register the resources that the backends have listed, without subresources, and notify the observers."""
+        resources = {}
         for (group, version), backend in sorted(self.backends.items()):
             for entry in backend.resources or ():
                 if "/" not in entry["name"]:
@@ -130,8 +133,8 @@ class ApiServices:
                         group, version, entry.get("kind", ""), entry["name"], entry.get("singularName", ""), entry.get("namespaced", False),
                         tuple(entry.get("shortNames", ())),
                     )  # fmt: skip
-                    found[kind.resource] = Resource(kind, "")
-        self._server.storage.registry.elsewhere = found
+                    resources[kind.resource] = Resource(kind, "")
+        self._server.storage.registry.elsewhere = resources
         for observer in self.observers:
             observer()
 
@@ -158,6 +161,7 @@ class ApiServices:
                 self._server.kernel.soon(self._check, key)
 
     def _check(self, key: tuple[str, str]) -> None:
+        """Start the availability check of the backend with this (group, version), or queue another if one is in flight."""
         backend = self.backends.get(key)
         if backend is None or self._is_stopped:
             return
@@ -166,32 +170,33 @@ class ApiServices:
             return
         namespace, name, port = backend.place
         service = self._server.storage.peek(SERVICES, namespace, name)
-        found = obstacle(backend.place, service, self._server.storage.peek_all(SLICES, namespace))
-        if found is not None:
-            self._set_condition(backend.service, {"type": "Available", "status": "False", "reason": found[0], "message": found[1]})
+        unavailable = obstacle(backend.place, service, self._server.storage.peek_all(SLICES, namespace))
+        if unavailable is not None:
+            reason, message = unavailable
+            self._set_condition(backend.service, {"type": "Available", "status": "False", "reason": reason, "message": message})
             return
         assert service is not None
-        where, problem = routed(service, port)
+        address, problem = routed(service, port)
         if problem:
-            self._failed(key, backend, problem)
+            self._on_check_failed(key, backend, problem)
             return
-        url = f"https://{where}/apis/{key[0]}/{key[1]}"
+        url = f"https://{address}/apis/{key[0]}/{key[1]}"
         backend.is_checking = True
-        question = backend.question(url, CHECKER, "GET", timeout_ns=CHECK_NS_MAX)
-        self._server.outside.ask_later(question, partial(self._on_checked, key, backend, question))
+        discovery = backend.question(url, CHECK_USER, "GET", timeout_ns=CHECK_NS_MAX)
+        self._server.outside.ask_later(discovery, partial(self._on_checked, key, backend, discovery))
 
-    def _on_checked(self, key: tuple[str, str], backend: Backend, question: Question, reply: Reply) -> None:
+    def _on_checked(self, key: tuple[str, str], backend: Backend, discovery: Question, reply: Reply) -> None:
         backend.is_checking = False
         if self.backends.get(key) is not backend or self._is_stopped:
             return
-        problem = failure(question.url, reply)
+        problem = failure(discovery.url, reply)
         if problem:
-            self._failed(key, backend, f"failing or missing response from {question.url}: {problem}")
+            self._on_check_failed(key, backend, f"failing or missing response from {discovery.url}: {problem}")
         else:
             backend.failure_count = 0
-            listed = resources_of(reply)
-            if listed != backend.resources:
-                backend.resources = listed
+            resources = resources_of(reply)
+            if resources != backend.resources:
+                backend.resources = resources
                 self._publish()
             passed = {"type": "Available", "status": "True", "reason": "Passed", "message": "all checks passed"}
             self._set_condition(backend.service, passed)
@@ -199,7 +204,8 @@ class ApiServices:
             backend.needs_recheck = False
             self._check(key)
 
-    def _failed(self, key: tuple[str, str], backend: Backend, why: str) -> None:
+    def _on_check_failed(self, key: tuple[str, str], backend: Backend, why: str) -> None:
+        """Mark a backend unavailable, and check it again after a back-off."""
         self._set_condition(backend.service, {"type": "Available", "status": "False", "reason": "FailedDiscoveryCheck", "message": why})
         wait_ns = min(RETRY_NS_MIN << backend.failure_count, RETRY_NS_MAX)
         if wait_ns < RETRY_NS_MAX:  # otherwise the periodic check comes first
@@ -223,12 +229,12 @@ class ApiServices:
 
     def find(self, group: str, plural: str) -> tuple[str, Backend] | None:
         """The preferred version in which a backend serves a resource, and that backend; None if there is none."""
-        found = [
+        candidates = [
             (-backend.service["spec"]["versionPriority"], version_rank(version), version)
             for (name, version), backend in self.backends.items()
             if name == group and any(each["name"] == plural for each in backend.resources or ())
         ]
-        if not found:
+        if not candidates:
             return None
-        version = min(found)[2]
+        version = min(candidates)[2]
         return version, self.backends[group, version]

@@ -1,7 +1,7 @@
 """Compacts etcd every five minutes, to the revision that it had at the previous round.
 
 A list continuation or a watch can therefore resume for five to ten minutes. Upstream coordinates rounds by writing ``compact_rev_key``.
-Here the timer stops when nothing was written, so that an idle cluster has no events.
+Here the timer stops when nothing was written, so that an idle cluster leaves nothing in the simulation's event queue.
 
 Upstream: apiserver/pkg/storage/etcd3/compact.go.
 """
@@ -31,9 +31,9 @@ class Compactor:
         """Schedule a round after a write, unless one is scheduled. O(1)."""
         if not self.is_armed:
             self.is_armed = True
-            self.timer.start(self.interval_ns, self._round)
+            self.timer.start(self.interval_ns, self._compact)
 
-    def _round(self) -> None:
+    def _compact(self) -> None:
         store = self._etcd.store
         head, target = store.revision, self._previous_revision
         if target > max(store.compact_revision, 0):
@@ -41,4 +41,4 @@ class Compactor:
         self._previous_revision = head
         self.is_armed = head > store.compact_revision
         if self.is_armed:
-            self.timer.start(self.interval_ns, self._round)
+            self.timer.start(self.interval_ns, self._compact)

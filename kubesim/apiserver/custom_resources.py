@@ -27,6 +27,7 @@ RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 USER = "system:apiserver"
 RETRY_NS = SECOND  # after a request has timed out
 TERMINATING_REFUSAL = "create not allowed while custom resource definition is terminating"
+# The fields of a CRD's ``spec.names``, each with the word that starts the reason of a conflict.
 _NAMES = (("plural", "Plural"), ("singular", "Singular"), ("shortNames", "ShortNames"), ("kind", "Kind"), ("listKind", "ListKind"))
 
 
@@ -34,6 +35,7 @@ class CustomResources:
     """The CRDs of one apiserver.
 
     Attributes:
+        known: All CRDs, by name.
         served: The established CRDs, by name.
         observers: Called when the served kinds change. The HTTP server updates its routes then.
     """
@@ -93,17 +95,20 @@ class CustomResources:
         return [] if definition is None else [version["name"] for version in served_versions(definition)]
 
     def convert(self, definition: Object, objects: Sequence[Object], api_version: str) -> Generator[Any, Any, list[Object]]:
-        """A handler that converts objects to another version through the CRD's webhook. Raises ApiError 500."""
+        """Convert objects to another version through the CRD's webhook. Raises ApiError 500.
+
+        This is a generator: it yields ``("ask", HTTP request)`` and is resumed with the reply.
+        """
         client = conversion.client_of(definition)
         assert client is not None, "versions that differ in their names only need no webhook"
         kind = f"{objects[0]['apiVersion']}, Kind={definition['spec']['names']['kind']}" if objects else ""
         review = conversion.review_of(definition, objects, api_version, self._uids.uuid())
-        question = posted(client, review, conversion.TIMEOUT_SECONDS)
-        if is_skipped(self._server.outside, self._server.storage, question):
+        call = posted(client, review, conversion.TIMEOUT_SECONDS)
+        if is_skipped(self._server.outside, self._server.storage, call):
             return [{**obj, "apiVersion": api_version} for obj in objects]
-        reply = yield ("ask", question)
+        reply = yield ("ask", call)
         try:
-            return conversion.converted(review, document_of(question, reply))
+            return conversion.converted(review, document_of(call, reply))
         except (conversion.ConversionFailed, CallFailed) as failure:
             raise ApiError(500, "", f"conversion webhook for {kind} failed: {failure}") from None
 
@@ -116,44 +121,45 @@ class CustomResources:
     def _status_with_names(self, definition: Object) -> Object:
         """The CRD's status with ``acceptedNames``, and the conditions NamesAccepted and Established."""
         status, now = definition.get("status") or {}, self._server.storage.now_text()
-        wanted, accepted = definition["spec"]["names"], dict(status.get("acceptedNames") or {})
-        problem: tuple[str, str] | None = None
-        taken, kinds = self._names_in_use(definition)
+        requested, accepted = definition["spec"]["names"], dict(status.get("acceptedNames") or {})
+        problem: tuple[str, str] | None = None  # the reason and message of the last conflict
+        resource_names, kinds = self._names_in_use(definition)
         for field, word in _NAMES:
-            used = kinds if word.endswith("Kind") else taken
-            values = wanted.get(field) or ([] if field == "shortNames" else "")
-            clash = [each for each in (values if isinstance(values, list) else [values]) if each and each in used]
-            if clash:
-                problem = (f"{word}Conflict", ", ".join(f'"{each}" is already in use' for each in clash))
+            used = kinds if word.endswith("Kind") else resource_names
+            values = requested.get(field) or ([] if field == "shortNames" else "")
+            conflicting = [each for each in (values if isinstance(values, list) else [values]) if each and each in used]
+            if conflicting:
+                problem = (f"{word}Conflict", ", ".join(f'"{each}" is already in use' for each in conflicting))
             elif values:
                 accepted[field] = values
             elif field in accepted and field not in ("plural", "kind"):
                 del accepted[field]
-        if wanted.get("categories"):
-            accepted["categories"] = wanted["categories"]
+        if requested.get("categories"):
+            accepted["categories"] = requested["categories"]
         if problem is None:
             names = {"type": "NamesAccepted", "status": "True", "reason": "NoConflicts", "message": "no conflicts found"}
         else:
             names = {"type": "NamesAccepted", "status": "False", "reason": problem[0], "message": problem[1]}
-        found = conditions.set_condition(status.get("conditions"), names, now)
+        new_conditions = conditions.set_condition(status.get("conditions"), names, now)
         established = {"type": "Established", "status": "False", "reason": "NotAccepted", "message": "not all names are accepted"}
         if problem is None:
             message = "the initial names have been accepted"
             established = {"type": "Established", "status": "True", "reason": "InitialNamesAccepted", "message": message}
         if not conditions.is_true(definition, "Established"):
-            found = conditions.set_condition(found, established, now)
-        return {**status, "conditions": found, "acceptedNames": accepted}
+            new_conditions = conditions.set_condition(new_conditions, established, now)
+        return {**status, "conditions": new_conditions, "acceptedNames": accepted}
 
     def _names_in_use(self, definition: Object) -> tuple[set[str], set[str]]:
         """The resource names and the kinds that were accepted for the other CRDs of the group."""
-        taken: set[str] = set()
+        resource_names: set[str] = set()
         kinds: set[str] = set()
         for name, other in self.known.items():
             if name != definition["metadata"]["name"] and other["spec"]["group"] == definition["spec"]["group"]:
-                given = (other.get("status") or {}).get("acceptedNames") or {}
-                taken |= {each for each in (given.get("plural"), given.get("singular"), *(given.get("shortNames") or ())) if each}
-                kinds |= {each for each in (given.get("kind"), given.get("listKind")) if each}
-        return taken, kinds
+                accepted = (other.get("status") or {}).get("acceptedNames") or {}
+                names = (accepted.get("plural"), accepted.get("singular"), *(accepted.get("shortNames") or ()))
+                resource_names |= {each for each in names if each}
+                kinds |= {each for each in (accepted.get("kind"), accepted.get("listKind")) if each}
+        return resource_names, kinds
 
     # -- deletion --
 
@@ -166,7 +172,8 @@ class CustomResources:
             if not self._terminating:
                 server.audit.append(self._on_write)  # the hook costs time on every write, so it is removed afterwards
             self._terminating[resource] = definition["metadata"]["name"]
-            self._condition(definition, status, "True", "InstanceDeletionInProgress", "CustomResource deletion is in progress")
+            message = "CustomResource deletion is in progress"
+            self._set_terminating_condition(definition, status, "True", "InstanceDeletionInProgress", message)
             for obj in remaining:
                 if "deletionTimestamp" not in obj["metadata"]:
                     metadata = obj["metadata"]
@@ -179,7 +186,7 @@ class CustomResources:
         metadata = {**definition["metadata"], "finalizers": [each for each in definition["metadata"]["finalizers"] if each != FINALIZER]}
         self._write(definition, {**definition, "metadata": metadata}, "")
 
-    def _condition(self, definition: Object, status: Object, value: str, reason: str, message: str) -> None:
+    def _set_terminating_condition(self, definition: Object, status: Object, value: str, reason: str, message: str) -> None:
         condition = {"type": "Terminating", "status": value, "reason": reason, "message": message}
         found = conditions.set_condition(status.get("conditions"), condition, self._server.storage.now_text())
         self._write(definition, {**definition, "status": {**status, "conditions": found}}, "status")

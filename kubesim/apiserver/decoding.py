@@ -23,7 +23,7 @@ from kubesim.api.verbatim import remembered
 from kubesim.types import Object
 
 Warn = Callable[[str], object]
-Keep = Callable[[Object], object]
+Keep = Callable[[Object], object]  # receives an object before its unknown fields, nulls and empty values are dropped
 DELETE_OPTIONS = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 JSON, YAML = "json", "yaml"
@@ -32,7 +32,7 @@ STRICT, WARN, IGNORE = "Strict", "Warn", "Ignore"
 SUMMARY_BYTES_MAX = 30
 STRICT_ERRORS_MAX = 100
 _TYPE_META = 'struct { APIVersion string "json:\\"apiVersion,omitempty\\""; Kind string "json:\\"kind,omitempty\\"" }'
-_OF_METADATA = 'unknown field "metadata.'
+_UNKNOWN_METADATA_PREFIX = 'unknown field "metadata.'
 _NO_VERSION = "couldn't get version/kind; json parse error: "
 
 
@@ -54,10 +54,10 @@ class Body:
         if not self._raw:
             unknown = [problem.message for problem in schema.check(self.value, schema_name) if problem.kind == "unknown"]
             is_custom = schema_name.startswith(CUSTOM)  # upstream checks a custom resource's metadata first
-            unknown.sort(key=lambda message: (is_custom and not message.startswith(_OF_METADATA), message))
+            unknown.sort(key=lambda message: (is_custom and not message.startswith(_UNKNOWN_METADATA_PREFIX), message))
             return [*self.duplicates, *unknown]
         found: list[str] = []
-        for message in _strict(pairs(self._raw), Field("@", ref=schema_name), ""):
+        for message in _strict_errors(pairs(self._raw), Field("@", ref=schema_name), ""):
             found.append(message)
             if len(found) == STRICT_ERRORS_MAX:
                 break
@@ -92,8 +92,8 @@ def decode_object(
 ) -> Object:
     """Decode the body of a create or update into an object of ``kind``. Raises ApiError 400.
 
-    If decoding drops anything, ``keep`` gets the object as Go would have it, with its empty lists and maps. A body of another kind is
-    returned as it is, because the handler rejects it with a message of its own.
+    If decoding drops anything, ``keep`` is called with the original, whose empty lists and maps Go's error messages would show. A body
+    of another kind is returned unchanged, because the request handler rejects it with a different message.
     """
     try:
         body = read(raw, media)
@@ -116,10 +116,10 @@ def decode_object(
         obj = _with_metadata(kind, obj)
     version, name = obj.get("apiVersion") or kind.api_version, obj.get("kind") or kind.kind
     if (version, name) != (kind.api_version, kind.kind):
-        _check_as_itself(obj, version, name, kind)
+        _check_as_declared_kind(obj, version, name, kind)
         return obj
     if kind.is_custom:
-        body = _without_type(body, raw, media)
+        body = _parsed_without_schema(body, raw, media)
     if kind.verbatim_fields and media == JSON:
         obj = remembered(obj, raw, kind.verbatim_fields)
     return decoded(kind, obj, body, validation, warn, keep)
@@ -134,9 +134,12 @@ def _with_metadata(kind: Kind, obj: Object) -> Object:
     return {**obj, "metadata": {}} if obj.get("metadata") is None else obj
 
 
-def _without_type(body: Body, raw: bytes, media: str) -> Body:
-    """Upstream parses a custom resource without a schema, so duplicate fields are reported first and unknown ones afterwards."""
-    return Body(body.value, b"", tuple(_duplicates(pairs(raw), ""))) if media == JSON else body
+def _parsed_without_schema(body: Body, raw: bytes, media: str) -> Body:
+    """Return the body of a custom resource with its duplicate fields already collected.
+
+    Upstream parses a custom resource without a schema, so duplicate fields are reported first and unknown ones afterwards.
+    """
+    return Body(body.value, b"", tuple(_duplicate_errors(pairs(raw), ""))) if media == JSON else body
 
 
 def _check_custom_type(kind: Kind, obj: Object, raw: bytes, warn: Warn | None) -> None:
@@ -151,8 +154,8 @@ def _check_custom_type(kind: Kind, obj: Object, raw: bytes, warn: Warn | None) -
                 warn(f'unknown field "{key}"')
 
 
-def _check_as_itself(obj: Object, version: str, name: str, kind: Kind) -> None:
-    """Upstream decodes a body of the wrong kind as that kind before it rejects it, so its type errors take precedence."""
+def _check_as_declared_kind(obj: Object, version: str, name: str, kind: Kind) -> None:
+    """Raise 400 for a type error in a body of the wrong kind. Upstream decodes it as its declared kind before rejecting it."""
     other = KINDS.find_gvk(version, name)
     problems = [problem for problem in schema.check(obj, other.schema) if problem.kind == "type"] if other else []
     if problems:
@@ -191,13 +194,13 @@ def report(kind: str, version: str, messages: Sequence[str], validation: str, wa
     if not messages:
         return
     if validation == STRICT:
-        raise bad_request(f'{kind} in version "{version}" cannot be handled as a {kind}: {strict_sentence(messages)}')
+        raise bad_request(f'{kind} in version "{version}" cannot be handled as a {kind}: {strict_error_message(messages)}')
     if warn is not None:
         for message in messages:
             warn(message)
 
 
-def strict_sentence(messages: Sequence[str]) -> str:
+def strict_error_message(messages: Sequence[str]) -> str:
     """Join strict decoding errors into one message. Those of YAML form a single error of several lines."""
     lines = [message for message in messages if message.startswith("line ")]
     parts = [message for message in messages if not message.startswith("line ")]
@@ -219,46 +222,50 @@ def _summary(raw: bytes) -> str:
     return text + (" ..." if len(raw) > SUMMARY_BYTES_MAX else "")
 
 
-def _strict(value: Any, at: Field, path: str) -> Iterator[str]:
-    """The unknown and duplicate fields within a value, depth first. ``at`` is its type: a reference ("@"), array ("a") or map ("m")."""
-    while at.code == "@":
-        known = definition(at.ref)
-        if known is None:
+def _strict_errors(value: Any, type_: Field, path: str) -> Iterator[str]:
+    """Yield a message for each unknown or duplicate field within a value, depth first.
+
+    ``type_.code`` is "@" for a reference to a named type, "a" for an array and "m" for a map. ``Pairs`` is a JSON object with its
+    duplicates.
+    """
+    while type_.code == "@":
+        referenced = definition(type_.ref)
+        if referenced is None:
             return
-        if known.fields:
-            yield from _strict_struct(value, known.fields, path)
+        if referenced.fields:
+            yield from _strict_struct_errors(value, referenced.fields, path)
             return
-        if known.code == "@":
+        if referenced.code == "@":
             return
-        at = Field(known.code)
-    if at.code == "a" and isinstance(value, list) and not isinstance(value, Pairs) and at.item is not None:
+        type_ = Field(referenced.code)
+    if type_.code == "a" and isinstance(value, list) and not isinstance(value, Pairs) and type_.item is not None:
         for index, item in enumerate(value):
-            yield from _strict(item, at.item, f"{path}[{index}]")
-    elif at.code == "m" and isinstance(value, Pairs):
+            yield from _strict_errors(item, type_.item, f"{path}[{index}]")
+    elif type_.code == "m" and isinstance(value, Pairs):
         seen: set[str] = set()
         for name, item in value:
-            inner = f"{path}.{name}"
+            field_path = f"{path}.{name}"
             if name in seen:
-                yield f'duplicate field "{inner}"'
+                yield f'duplicate field "{field_path}"'
             seen.add(name)
-            if at.item is not None:
-                yield from _strict(item, at.item, inner)
+            if type_.item is not None:
+                yield from _strict_errors(item, type_.item, field_path)
 
 
-def _strict_struct(value: Any, fields: dict[str, Field], path: str) -> Iterator[str]:
+def _strict_struct_errors(value: Any, fields: dict[str, Field], path: str) -> Iterator[str]:
     if not isinstance(value, Pairs):
         return
     seen: set[str] = set()
     for name, item in value:
-        inner = f"{path}.{name}" if path else name
-        known = fields.get(name)
-        if known is None:
-            yield f'unknown field "{inner}"'
+        field_path = f"{path}.{name}" if path else name
+        declared = fields.get(name)
+        if declared is None:
+            yield f'unknown field "{field_path}"'
             continue
         if name in seen:
-            yield f'duplicate field "{inner}"'
+            yield f'duplicate field "{field_path}"'
         seen.add(name)
-        yield from _strict(item, known, inner)
+        yield from _strict_errors(item, declared, field_path)
 
 
 def decode_patch(raw: bytes, patch_type: str) -> Body:
@@ -276,22 +283,22 @@ def decode_patch(raw: bytes, patch_type: str) -> Body:
         value = _loads(raw)
     except JsonError as error:
         raise bad_request(str(error) if patch_type == "strategic" else f"error decoding patch: {error}") from None
-    return Body(value, raw, tuple(_duplicates(pairs(raw), "")))
+    return Body(value, raw, tuple(_duplicate_errors(pairs(raw), "")))
 
 
-def _duplicates(value: Any, path: str) -> Iterator[str]:
+def _duplicate_errors(value: Any, path: str) -> Iterator[str]:
     """The duplicate fields within a value that has no schema."""
     if isinstance(value, Pairs):
         seen: set[str] = set()
         for name, item in value:
-            inner = f"{path}.{name}" if path else name
+            field_path = f"{path}.{name}" if path else name
             if name in seen:
-                yield f'duplicate field "{inner}"'
+                yield f'duplicate field "{field_path}"'
             seen.add(name)
-            yield from _duplicates(item, inner)
+            yield from _duplicate_errors(item, field_path)
     elif isinstance(value, list):
         for index, item in enumerate(value):
-            yield from _duplicates(item, f"{path}[{index}]")
+            yield from _duplicate_errors(item, f"{path}[{index}]")
 
 
 def decode_delete_options(raw: bytes, media: str = JSON) -> Object:

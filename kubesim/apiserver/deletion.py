@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError, bad_request, conflict, invalid
-from kubesim.apiserver.registry import NOT_COLLECTED, ORPHANS_BY_DEFAULT, Resource
+from kubesim.apiserver.registry import NO_PROPAGATION, ORPHANS_BY_DEFAULT, Resource
 from kubesim.kernel.time import DURATION_NS_MAX, SECOND, format_time, parse_time
 from kubesim.types import Object
 
@@ -18,7 +18,7 @@ POLICIES = ("Foreground", "Background", "Orphan")
 GRACE_SECONDS_MAX = 100 * 365 * 86_400  # keeps the deletion time within the range of the clock
 
 
-class Grace(NamedTuple):
+class GraceDecision(NamedTuple):
     """The result of upstream's BeforeDelete.
 
     Attributes:
@@ -61,11 +61,11 @@ def check_preconditions(resource: Resource, obj: Object, options: Mapping[str, A
         raise conflict(label, metadata["name"], f"{why}({metadata['resourceVersion']}). The object might have been modified")
 
 
-def begin(resource: Resource, obj: Object, options: Mapping[str, Any], now_ns: int) -> Grace:
+def begin_graceful_deletion(resource: Resource, obj: Object, options: Mapping[str, Any], now_ns: int) -> GraceDecision:
     """Start a graceful deletion, or shorten one that is under way. A kind without grace periods is left unchanged."""
     default = resource.kind.default_grace_period_seconds
     if default is None:
-        return Grace(False, False, obj)
+        return GraceDecision(False, False, obj)
     requested: int | None = options.get("gracePeriodSeconds")
     if requested is not None and requested < 0:
         requested = 1
@@ -75,23 +75,25 @@ def begin(resource: Resource, obj: Object, options: Mapping[str, Any], now_ns: i
     finished = (obj.get("status") or {}).get("phase") in ("Succeeded", "Failed")
     if finished or not obj["spec"].get("nodeName"):
         grace = 0
-    return Grace(True, False, marked(obj, now_ns, 1 if grace < 0 else min(grace, GRACE_SECONDS_MAX)))
+    grace = 1 if grace < 0 else min(grace, GRACE_SECONDS_MAX)
+    return GraceDecision(True, False, marked_for_deletion(obj, now_ns, grace))
 
 
-def _shorten(obj: Object, requested: int | None) -> Grace:
+def _shorten(obj: Object, requested: int | None) -> GraceDecision:
     """Handle a repeated delete, which can only shorten the grace period."""
     metadata = obj["metadata"]
     current = metadata.get("deletionGracePeriodSeconds")
     if not current:
-        return Grace(False, False, obj)  # the grace period is zero already, so delete now
+        return GraceDecision(False, False, obj)  # the grace period is zero already, so delete now
     if requested is None or requested >= current:
-        return Grace(False, True, obj)
+        return GraceDecision(False, True, obj)
     due_ns = parse_time(metadata["deletionTimestamp"]) + (requested - current) * SECOND
-    fresh = {**metadata, "deletionTimestamp": format_time(max(due_ns, 0)), "deletionGracePeriodSeconds": requested, "resourceVersion": ""}
-    return Grace(True, False, {**obj, "metadata": fresh})
+    due = format_time(max(due_ns, 0))
+    new_metadata = {**metadata, "deletionTimestamp": due, "deletionGracePeriodSeconds": requested, "resourceVersion": ""}
+    return GraceDecision(True, False, {**obj, "metadata": new_metadata})
 
 
-def marked(obj: Object, now_ns: int, grace_seconds: int) -> Object:
+def marked_for_deletion(obj: Object, now_ns: int, grace_seconds: int) -> Object:
     """A copy with deletionTimestamp and the grace period set, and with its generation incremented if it has one."""
     metadata = obj["metadata"].copy()
     metadata["resourceVersion"] = ""
@@ -105,17 +107,17 @@ def marked(obj: Object, now_ns: int, grace_seconds: int) -> Object:
 def finalizers_for(resource: Resource, obj: Object, options: Mapping[str, Any]) -> list[str] | None:
     """The object's finalizers after applying the propagation policy; None if they do not change."""
     current: list[str] = obj["metadata"].get("finalizers") or []
-    if resource.name in NOT_COLLECTED:
+    if resource.name in NO_PROPAGATION:
         return None
-    wanted = [name for name in current if name not in (FOREGROUND, ORPHAN)]
-    if _orphans(resource, current, options):
-        wanted.append(ORPHAN)
-    elif _foreground(current, options):
-        wanted.append(FOREGROUND)
-    return None if wanted == current or set(wanted) == set(current) else wanted
+    finalizers = [name for name in current if name not in (FOREGROUND, ORPHAN)]
+    if _should_orphan(resource, current, options):
+        finalizers.append(ORPHAN)
+    elif _is_foreground(current, options):
+        finalizers.append(FOREGROUND)
+    return None if finalizers == current or set(finalizers) == set(current) else finalizers
 
 
-def _orphans(resource: Resource, current: list[str], options: Mapping[str, Any]) -> bool:
+def _should_orphan(resource: Resource, current: list[str], options: Mapping[str, Any]) -> bool:
     policy = options.get("propagationPolicy")
     if options.get("orphanDependents") is not None:
         return bool(options["orphanDependents"])
@@ -126,12 +128,14 @@ def _orphans(resource: Resource, current: list[str], options: Mapping[str, Any])
     return ORPHAN in current or resource.name in ORPHANS_BY_DEFAULT
 
 
-def _foreground(current: list[str], options: Mapping[str, Any]) -> bool:
+def _is_foreground(current: list[str], options: Mapping[str, Any]) -> bool:
     policy = options.get("propagationPolicy")
-    return policy == "Foreground" if policy is not None else FOREGROUND in current and options.get("orphanDependents") is None
+    if policy is not None:
+        return bool(policy == "Foreground")
+    return FOREGROUND in current and options.get("orphanDependents") is None
 
 
-def may_vanish(obj: Object) -> bool:
+def is_removable(obj: Object) -> bool:
     """Whether a terminating object has neither finalizers nor a grace period left. An update that achieves this removes it."""
     metadata = obj["metadata"]
     if "deletionTimestamp" not in metadata or metadata.get("finalizers"):

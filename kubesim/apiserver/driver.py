@@ -1,7 +1,8 @@
-"""The driver of request handlers, for a local etcd and for a quorum.
+"""Runs the apiserver's request handlers, and performs the I/O that they yield. ``Driver`` is the base class of ``ApiServer``.
 
-A handler is a generator that yields etcd requests and webhook calls. A local etcd answers all of them synchronously. With a quorum,
-the server's replica answers reads, and the handler is suspended for everything else.
+A handler is a generator. It yields etcd requests such as ``("get", key)``, or ``("ask", HTTP request)`` to call a webhook, and is resumed
+with each response. An etcd in the same process responds synchronously. With a remote etcd cluster (a quorum), reads go to the server's
+local replica of the data, and the handler is suspended for writes and webhook calls.
 """
 
 from collections.abc import Callable, Generator
@@ -9,14 +10,14 @@ from functools import partial
 from typing import Any, Protocol
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Outside, answer, answer_later
+from kubesim.apiserver.outside import Outside, send_async, send_now
 from kubesim.apiserver.requests import Request, Suspended
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.requests import READS
 
 Handler = Generator[Any, Any, Any]
 Done = Callable[[Any], object]  # gets the response or the ApiError
-Hops = tuple[str, ...]
+Hops = tuple[str, ...]  # the simulated hosts that a request has passed through, from the client to this server
 
 
 class Quorum(Protocol):
@@ -34,11 +35,11 @@ class Quorum(Protocol):
         """Run a callback as soon as the process is not paused."""
 
     def told(self, hops: Hops) -> None:
-        """Note the network path of the request that runs next."""
+        """Report the network path of the request that is about to run."""
 
 
 class Driver:
-    """Runs handlers against ``etcd``, which is a replica when ``quorum`` is set. ``outside`` calls webhooks."""
+    """Runs handlers against ``etcd``, which is a replica when ``quorum`` is set. ``outside`` is the client that calls webhooks."""
 
     def __init__(self, etcd: Any, outside: Outside) -> None:
         self.etcd = etcd
@@ -72,8 +73,10 @@ class Driver:
                     reply = self.etcd.put_if(*effect[1:])
                 elif operation != "ask" and (is_local or operation in READS):
                     reply = self.etcd.execute(effect)
-                elif not is_local or (reply := answer(self.outside, effect[1])) is None:
-                    raise Suspended(partial(self._wait, handler, effect, task))
+                else:  # a webhook call, or a write to a remote etcd
+                    reply = send_now(self.outside, effect[1]) if is_local else None
+                    if reply is None:
+                        raise Suspended(partial(self._wait, handler, effect, task))
         except StopIteration as stop:
             return stop.value
 
@@ -82,10 +85,10 @@ class Driver:
 
 
 class Task:
-    """An asynchronous request.
+    """One API request in flight, whose handler may be suspended and resumed.
 
-    On a quorum, a read waits for the replica to catch up. A write starts at once; if it is refused before it has written anything, it
-    runs once more on a replica that has caught up. Lag therefore costs time but never gives a wrong response.
+    With a remote etcd, a read waits for the replica to catch up. A write starts at once; if it fails with an ApiError before it has written
+    anything, it runs once more after the replica has caught up. A lagging replica therefore costs time but never gives a wrong response.
     """
 
     __slots__ = ("done", "driver", "epoch", "hops", "may_retry", "quorum", "request")
@@ -100,7 +103,7 @@ class Task:
         self.may_retry = self.quorum is not None and request is not None
 
     def enter(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Run a step when the server process can, unless it has restarted."""
+        """Call ``function`` as soon as the server process is not paused, unless it has restarted since the request began."""
         if self.quorum is None:
             function(*arguments)
         elif self.epoch == self.quorum.epoch:
@@ -116,9 +119,9 @@ class Task:
     def wait(self, handler: Handler, effect: tuple[Any, ...]) -> None:
         """Send what a handler has yielded, and resume it with the response."""
         if effect[0] == "ask":
-            answer_later(self.driver.outside, effect[1], partial(self.enter, self._resume, handler))
+            send_async(self.driver.outside, effect[1], partial(self.enter, self._resume, handler))
         else:
-            self.quorum.submit(effect, partial(self.enter, self._written, handler))
+            self.quorum.submit(effect, partial(self.enter, self._on_etcd_response, handler))
 
     def _start_when_fresh(self) -> None:
         self.may_retry = False
@@ -127,8 +130,8 @@ class Task:
     def _start(self, error: Exception | None) -> None:
         self._resume(self.driver.handle(self.request), None, error)
 
-    def _written(self, handler: Handler, reply: Any, error: Exception | None) -> None:
-        self.may_retry &= not reply
+    def _on_etcd_response(self, handler: Handler, reply: Any, error: Exception | None) -> None:
+        self.may_retry &= not reply  # once a write has succeeded, the handler must not run again
         self._resume(handler, reply, error)
 
     def _resume(self, handler: Handler, reply: Any, error: Exception | None = None) -> None:

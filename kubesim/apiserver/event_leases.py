@@ -1,6 +1,8 @@
-"""Events expire after an hour through etcd leases, each of which is shared by many Events.
+"""The etcd leases through which Events expire after an hour. Many Events share one lease.
 
-Upstream: storage/etcd3/lease_manager.go. A lease is reused for 60 s or 1,000 objects, and its TTL is 5 % (at most 60 s) longer than theirs.
+A lease is reused for 60 s or 1,000 Events. Its TTL is 5 % (at most 60 s) longer than an Event's, so that no Event expires early.
+
+Upstream: storage/etcd3/lease_manager.go.
 """
 
 from collections.abc import Generator
@@ -17,7 +19,7 @@ LONGER_SECONDS = min(60, EVENT_TTL_SECONDS // 20)
 
 
 class EventLeases(SharedLease):
-    """``current()`` returns the lease for the next Event, or 0 if a new one must be granted."""
+    """The lease in use. The inherited ``current()`` returns its ID for one more Event, or 0 if ``grant`` must be called."""
 
     __slots__ = ("_kernel", "_newest")
 

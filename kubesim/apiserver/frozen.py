@@ -1,6 +1,6 @@
 """Read-only copies of objects for ``debug=True``. Code that modifies a sent or stored object raises an error at that line.
 
-Frozen parts are cached by identity, so the Pods of one template still share them.
+Frozen dicts and lists are cached by the identity of the original, so Pods that shared a spec before freezing still share it.
 """
 
 from typing import Any, NoReturn
@@ -9,7 +9,7 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.api.verbatim import Verbatim
 
 
-def _refuse(self: Any, *arguments: Any, **named: Any) -> NoReturn:
+def _raise_read_only(self: Any, *arguments: Any, **named: Any) -> NoReturn:
     raise TypeError("this object was sent or stored: it is read-only; copy the path that changes")
 
 
@@ -17,35 +17,35 @@ class FrozenDict(dict[str, Any]):
     """A dict that refuses every change; a copy of it is an ordinary dict."""
 
     __slots__ = ()
-    __setitem__ = __delitem__ = __ior__ = _refuse
-    clear = pop = popitem = setdefault = update = _refuse
+    __setitem__ = __delitem__ = __ior__ = _raise_read_only
+    clear = pop = popitem = setdefault = update = _raise_read_only
 
 
 class FrozenList(list[Any]):
     """A list that refuses every change; a copy of it is an ordinary list."""
 
     __slots__ = ()
-    __setitem__ = __delitem__ = __iadd__ = __imul__ = _refuse
-    append = clear = extend = insert = pop = remove = reverse = sort = _refuse
+    __setitem__ = __delitem__ = __iadd__ = __imul__ = _raise_read_only
+    append = clear = extend = insert = pop = remove = reverse = sort = _raise_read_only
 
 
-def _freeze_part(value: Any) -> Any:
+def _freeze_container(value: Any) -> Any:
     if isinstance(value, FrozenDict | FrozenList | Verbatim):
         return value
     if isinstance(value, dict):
-        return FrozenDict((key, _part(item)) for key, item in value.items())
-    return FrozenList(_part(item) for item in value)
+        return FrozenDict((key, _freeze_value(item)) for key, item in value.items())
+    return FrozenList(_freeze_value(item) for item in value)
 
 
-_cached_part = IdentityMemo(_freeze_part)
+_freeze_cached = IdentityMemo(_freeze_container)
 
 
-def _part(value: Any) -> Any:
-    return _cached_part(value) if isinstance(value, dict | list) else value
+def _freeze_value(value: Any) -> Any:
+    return _freeze_cached(value) if isinstance(value, dict | list) else value
 
 
 def freeze(obj: dict[str, Any]) -> dict[str, Any]:
     """A frozen copy. ``metadata`` is never shared with another object, because the resourceVersion is written into it later."""
-    frozen = {key: _part(value) for key, value in obj.items() if key != "metadata"}
-    metadata = FrozenDict((key, _part(value)) for key, value in obj["metadata"].items())
+    frozen = {key: _freeze_value(value) for key, value in obj.items() if key != "metadata"}
+    metadata = FrozenDict((key, _freeze_value(value)) for key, value in obj["metadata"].items())
     return FrozenDict({key: metadata if key == "metadata" else frozen[key] for key in obj})

@@ -1,4 +1,7 @@
-"""The table of request handlers by verb and subresource."""
+"""The table in which ``ApiServer`` looks up the handler of a request by (verb, subresource).
+
+A ``Strategy`` holds the step in which updates of one subresource differ from those of another, as in upstream's registry.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -12,11 +15,11 @@ from kubesim.apiserver.subresources import approval, binding, eviction, finalize
 from kubesim.apiserver.verbs import create, delete, patch, read, update
 
 STRATEGIES = {  # by subresource
-    "": Strategy(update.whole_update, is_whole=True),
+    "": Strategy(update.main_resource_update, is_main_resource=True),
     "status": Strategy(status.status_update),
-    "approval": Strategy(approval.approved),
+    "approval": Strategy(approval.approval_update),
     "ephemeralcontainers": Strategy(pods.with_ephemeral_containers),
-    "resize": Strategy(pods.resized),
+    "resize": Strategy(pods.resize_update),
 }
 Handlers = dict[tuple[str, str], Callable[[Pipeline, Resource, Request], Handler]]
 _STATELESS: Handlers = {
@@ -28,7 +31,7 @@ _STATELESS: Handlers = {
     ("update", "scale"): scale.update_scale,
     ("patch", "scale"): scale.patch_scale,
     ("create", "eviction"): eviction.evict,
-    ("update", "finalize"): partial(update.update, Strategy(finalize.finalized)),
+    ("update", "finalize"): partial(update.update, Strategy(finalize.finalize_update)),
     **{("get", subresource): read.get for subresource in STRATEGIES},
     **{("update", subresource): partial(update.update, strategy) for subresource, strategy in STRATEGIES.items()},
     **{("patch", subresource): partial(patch.patch, strategy) for subresource, strategy in STRATEGIES.items()},
@@ -36,6 +39,6 @@ _STATELESS: Handlers = {
 
 
 def handlers(api: Pipeline, sink: ServerSink) -> Handlers:
-    """The handlers of one server."""
+    """Return the table for one server, including the handlers with state. The verb ``createbatch`` stores many Events at once."""
     bind = partial(binding.bind, binding.Binder(api.storage))
     return {**_STATELESS, ("createbatch", ""): partial(create.create_batch, sink), ("create", "binding"): bind}

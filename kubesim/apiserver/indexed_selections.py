@@ -29,7 +29,7 @@ def indexed_term(field_selector: str) -> tuple[str, str] | None:
 
 
 class IndexedSelections:
-    """The selections of one resource by (field, value), in insertion order."""
+    """Indexes the selections of one resource by (field, value). A selection is a group of watches with equal selectors."""
 
     __slots__ = ("_by_term",)
 
@@ -42,12 +42,12 @@ class IndexedSelections:
 
     def remove(self, term: tuple[str, str], selection: Any) -> None:
         """Remove a selection from the index."""
-        found = self._by_term[term]
-        del found[selection]
-        if not found:
+        selections = self._by_term[term]
+        del selections[selection]
+        if not selections:
             del self._by_term[term]
 
-    def near(self, obj: Object | None, old: Object | None) -> Iterator[Any]:
+    def candidates(self, obj: Object | None, old: Object | None) -> Iterator[Any]:
         """The selections that may match the new or the old version of an object, each once. O(1) plus the result."""
         terms: dict[tuple[str, str], None] = {}
         for each in (obj, old):

@@ -1,8 +1,8 @@
 """A cache of decoded request bodies that differ only in the object's name, so that ten thousand Pods of one template are checked once.
 
-The key is the text of the body with the single occurrence of its name replaced. Bodies with the same key differ only in that string, so the
-decoder's findings for one hold for all. Only bodies without any finding are cached. A cached result shares its parts with the first, which
-lets the caches by identity (``api/memo.py``) hit too.
+The key is the text of the body with the single occurrence of its name replaced. Bodies with the same key differ only in that string, so
+they decode alike. The HTTP server caches only bodies that decode without errors or warnings. A cache hit shares its nested dicts with the
+first object, so later caches that are keyed by identity (``api/memo.py``) hit too.
 """
 
 
@@ -12,7 +12,7 @@ from kubesim.types import Object
 
 ENTRIES_MAX = 512
 BODY_BYTES_MAX = 32 << 10
-HOLE = b'"\0"'  # replaces the name; valid JSON cannot contain it
+NAME_PLACEHOLDER = b'"\0"'  # replaces the name; valid JSON cannot contain it
 
 
 class KnownBodies:
@@ -40,11 +40,11 @@ class KnownBodies:
         quoted = b'"%s"' % name.encode()
         if raw.count(quoted) != 1:
             return None, None
-        key = (schema, raw.replace(quoted, HOLE))
-        found = self._entries.get(key)
-        if found is not None:
-            found = {**found, "metadata": {**found["metadata"], "name": name}}
-        return found, key
+        key = (schema, raw.replace(quoted, NAME_PLACEHOLDER))
+        cached = self._entries.get(key)
+        if cached is not None:
+            cached = {**cached, "metadata": {**cached["metadata"], "name": name}}
+        return cached, key
 
     def remember(self, key: tuple[str, bytes], obj: Object) -> None:
         """Cache a decoded object."""

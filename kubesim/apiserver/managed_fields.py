@@ -3,6 +3,8 @@
 Tracking compares the whole object on each write, so it is a server option (``track_fields``). Without it, only objects that have
 ``managedFields`` already, from an apply, are tracked. Server-side apply works either way.
 
+``Managed`` is the decoded form of ``managedFields``: each manager has a ``Claim``, the set of field paths that it owns, and a timestamp.
+
 Upstream: apimachinery/pkg/util/managedfields/internal and apiserver/pkg/endpoints/handlers/{create,update,patch}.go.
 """
 
@@ -37,14 +39,14 @@ UNOWNED_METADATA = (
     "name", "namespace", "creationTimestamp", "selfLink", "uid", "clusterName", "generation", "managedFields", "resourceVersion",
 )  # fmt: skip
 UNOWNED_SUBTREES: tuple[Path, ...] = tuple(("f:metadata", f"f:{name}") for name in UNOWNED_METADATA)
-CREATED_MAX = 1024
+CREATE_CACHE_MAX = 1024
 UNOWNED_PATHS: tuple[Path, ...] = (("f:apiVersion",), ("f:kind",), ("f:metadata",))
 REPLICAS: Paths = frozenset((("f:spec", "f:replicas"),))
 _SCALE = "io.k8s.api.autoscaling.v1.Scale"
 SCALE = Resource(Kind(group="autoscaling", version="v1", kind="Scale", plural="scales", schema=_SCALE, subresources=("status",)), "")
 STATUS: tuple[Path, ...] = (("f:status",),)
 SPEC: tuple[Path, ...] = (("f:spec",),)
-STATUS_LEAVES: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a status write never owns
+STATUS_IGNORED: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a status write never owns
     "deployments.apps": (("f:metadata", "f:labels"),),
     "pods": (("f:metadata", "f:deletionTimestamp"), ("f:metadata", "f:ownerReferences")),
     **dict.fromkeys(
@@ -58,10 +60,10 @@ STATUS_LEAVES: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a st
 }
 
 
-def ignored_of(resource: Resource, subresource: str) -> tuple[Path, ...]:
+def ignored_paths(resource: Resource, subresource: str) -> tuple[Path, ...]:
     """The fields that a write to this subresource cannot change, and so does not own (upstream's GetResetFields)."""
     if subresource == "status":
-        return SPEC + STATUS_LEAVES.get(resource.name, ())
+        return SPEC + STATUS_IGNORED.get(resource.name, ())
     return STATUS if "status" in resource.kind.subresources else ()
 
 
@@ -76,22 +78,23 @@ def is_reset(given: Any) -> bool:
     return isinstance(given, list) and (not given or given == [{}])
 
 
-def _decoded(given: Any) -> Managed:
+def _decode_managers(given: Any) -> Managed:
     try:
         return entries.decode(given)
     except (ValueError, AttributeError, TypeError):
         return Managed({}, {})  # as upstream, invalid entries are ignored
 
 
-def _managed(new: Object, old: Object | None, subresource: str) -> Managed:
+def _initial_managers(new: Object, old: Object | None, subresource: str) -> Managed:
+    """Return the managers that a write starts from: those that the client has sent, or else those of the stored object."""
     live = old["metadata"].get(KEY) if old is not None else None
     if subresource:
-        return _decoded(live)
+        return _decode_managers(live)
     given = new["metadata"].get(KEY)
     if KEY in new["metadata"] and is_reset(given):
         return Managed({}, {})
-    managed = _decoded(given)
-    return managed if managed.claims else _decoded(live)
+    managed = _decode_managers(given)
+    return managed if managed.claims else _decode_managers(live)
 
 
 def _with_managers(obj: Object, managed: Managed) -> Object:
@@ -110,7 +113,8 @@ def _comparable(obj: Object, resource: Resource) -> Object:
     return full
 
 
-def _stripped(managed: Managed, manager: str) -> Managed:
+def _without_unowned(managed: Managed, manager: str) -> Managed:
+    """Remove the fields that no manager can own from the claim of ``manager``, and drop the claim if it becomes empty."""
     claim = managed.claims.get(manager)
     if claim is None:
         return managed
@@ -121,13 +125,15 @@ def _stripped(managed: Managed, manager: str) -> Managed:
     return Managed(claims, managed.times)
 
 
-_LEAVES: dict[type, Any] = {str: "", int: 0, bool: False, float: 0.5, type(None): None}
-_built_in_created: dict[bytes, Object] = module_cache()  # FieldTracker._created for the kinds whose schema all servers share
+_SCALAR_PLACEHOLDERS: dict[type, Any] = {str: "", int: 0, bool: False, float: 0.5, type(None): None}
+_built_in_create_cache: dict[bytes, Object] = module_cache()  # like ``FieldTracker._create_cache``, but shared by all servers
 
 
-def _shape(value: Any) -> Any:
-    """The value with each scalar outside of lists replaced by a constant of its type. Equal shapes have equal field paths."""
-    return {key: _shape(each) for key, each in value.items()} if isinstance(value, dict) else _LEAVES.get(value.__class__, value)
+def _structure_of(value: Any) -> Any:
+    """Return the value with each scalar outside of lists replaced by a constant of its type. Equal results have equal field paths."""
+    if isinstance(value, dict):
+        return {key: _structure_of(each) for key, each in value.items()}
+    return _SCALAR_PLACEHOLDERS.get(value.__class__, value)
 
 
 class FieldTracker:
@@ -136,7 +142,7 @@ class FieldTracker:
     def __init__(self, now_text: Callable[[], str], is_on: bool) -> None:
         self._now_text = now_text
         self.is_on = is_on
-        self._created: dict[bytes, Object] = {}  # the shape of a new object -> its one managedFields entry
+        self._create_cache: dict[bytes, Object] = {}  # the structure of a new custom resource -> its only managedFields entry
         self.managers = {"system:apiserver": "kube-apiserver"}  # user -> field manager, where the two differ
 
     # -- writes --
@@ -147,33 +153,34 @@ class FieldTracker:
             return obj
         if is_reset(obj["metadata"].get(KEY)) or not self.is_on:
             return _with_managers(obj, Managed({}, {}))
-        known = self._first_entry(resource, request, obj)
-        if known is not None:
-            return known
+        from_cache = self._created_from_cache(resource, request, obj)
+        if from_cache is not None:
+            return from_cache
         try:
-            managed = self._updated(resource, request, obj, None, _managed(obj, None, ""))
+            managed = self._updated(resource, request, obj, None, _initial_managers(obj, None, ""))
         except (ApiError, ValueError):
             return obj  # a list item without its keys: as upstream, validation decides, and the object is not tracked
         return _with_managers(obj, managed)
 
-    def _first_entry(self, resource: Resource, request: Request, obj: Object) -> Object | None:
-        """The result of ``created`` from a cache by shape, for an object without ``managedFields``. None if the cache does not apply.
+    def _created_from_cache(self, resource: Resource, request: Request, obj: Object) -> Object | None:
+        """Return the result of ``created`` from a cache, for an object without ``managedFields``. Return None if the cache does not apply.
 
-        The field paths of a new object depend only on its keys, on which values are null, and on the contents of its lists.
+        The field paths of a new object depend only on its keys, on which values are null, and on the contents of its lists. The cache is
+        keyed by that structure (see ``_structure_of``).
         """
         metadata = obj["metadata"]
         if KEY in metadata:
             return None
-        bare = {key: value for key, value in metadata.items() if key not in UNOWNED_METADATA}
+        ownable = {key: value for key, value in metadata.items() if key not in UNOWNED_METADATA}
         manager = self._manager(request)
         try:
-            shape = _shape({**obj, "metadata": bare})
-            kind = resource.name, resource.kind.schema, ignored_of(resource, request.subresource)
-            key = orjson.dumps([kind, version_of(resource, request), manager, request.subresource, shape])
+            structure = _structure_of({**obj, "metadata": ownable})
+            kind = resource.name, resource.kind.schema, ignored_paths(resource, request.subresource)
+            key = orjson.dumps([kind, version_of(resource, request), manager, request.subresource, structure])
         except orjson.JSONEncodeError:
             return None
-        known = self._created if resource.kind.is_custom else _built_in_created
-        fields = known.get(key)
+        cache = self._create_cache if resource.kind.is_custom else _built_in_create_cache
+        fields = cache.get(key)
         if fields is None:
             try:
                 managed = self._updated(resource, request, obj, None, Managed({}, {}))
@@ -181,33 +188,33 @@ class FieldTracker:
                 return None
             if len(managed.claims) != 1:
                 return None
-            make_room(known, CREATED_MAX)
+            make_room(cache, CREATE_CACHE_MAX)
             (entry,) = entries.encode(managed)
-            fields = known[key] = entry
+            fields = cache[key] = entry
         entry = {name: self._now_text() if name == "time" else value for name, value in fields.items()}
         return {**obj, "metadata": {**metadata, KEY: [entry]}}
 
-    def changed(self, resource: Resource, request: Request, new: Object, old: Object) -> Object:
+    def track_update(self, resource: Resource, request: Request, new: Object, old: Object) -> Object:
         """The updated object, with ``managedFields`` adjusted for what the request changes."""
         if request.options.get("patchType") == "apply" or request.subresource == "scale":
             return new  # ``apply`` or ``scaled`` has set the managers
         if KEY not in old["metadata"] and KEY not in new["metadata"]:
             return new  # as upstream, an update does not start tracking an object
-        managed = _managed(new, old, request.subresource)
+        managed = _initial_managers(new, old, request.subresource)
         if managed.claims:
             with suppress(ApiError, ValueError):  # as in ``created``
                 managed = self._updated(resource, request, new, old, managed)
         return _with_managers(new, managed)
 
-    def settled(self, obj: Object, old: Object) -> Object:
+    def without_timestamp_changes(self, obj: Object, old: Object) -> Object:
         """Restore the old ``managedFields`` if an update changes nothing but their timestamps, so that it stays a no-op."""
         new_entries, old_entries = obj["metadata"].get(KEY), old["metadata"].get(KEY)
         if not new_entries or not old_entries or new_entries is old_entries or len(new_entries) != len(old_entries):
             return obj
-        if sorted(map(_timeless, new_entries)) != sorted(map(_timeless, old_entries)):
+        if sorted(map(_json_without_time, new_entries)) != sorted(map(_json_without_time, old_entries)):
             return obj
         candidate = {**obj, "metadata": {**obj["metadata"], KEY: old_entries}}
-        return candidate if meta.same_but_version(candidate, old) else obj
+        return candidate if meta.equal_except_version(candidate, old) else obj
 
     def _manager(self, request: Request) -> str:
         """The field manager of a request."""
@@ -215,6 +222,7 @@ class FieldTracker:
         return name or self.managers.get(request.user, request.user) or "unknown"
 
     def _updated(self, resource: Resource, request: Request, new: Object, old: Object | None, managed: Managed) -> Managed:
+        """Return ``managed`` after the request's manager has taken ownership of the fields that differ between the objects."""
         name = self._manager(request)
         manager = entries.identity(name, UPDATE, version_of(resource, request), request.subresource)
         before = _comparable(old if old is not None else {}, resource)
@@ -222,12 +230,12 @@ class FieldTracker:
 
     def _record_update(self, resource: Resource, request: Request, new: Object, before: Object, managed: Managed, manager: str) -> Managed:
         """Give the changed fields to a temporary manager, and then merge that into ``manager``'s entry, as upstream does."""
-        at = Field("@", ref=resource.kind.schema)
+        type_ = Field("@", ref=resource.kind.schema)
         operation = "current-operation"
-        ignored = ignored_of(resource, request.subresource)
+        ignored = ignored_paths(resource, request.subresource)
         version = version_of(resource, request)
-        claims = updated(before, _comparable(new, resource), at, managed.claims, operation, version, ignored)
-        result = _stripped(Managed(claims, dict(managed.times)), operation)
+        claims = updated(before, _comparable(new, resource), type_, managed.claims, operation, version, ignored)
+        result = _without_unowned(Managed(claims, dict(managed.times)), operation)
         owned = result.claims.pop(operation, None)
         if owned is not None:
             former = result.claims.get(manager)
@@ -242,13 +250,13 @@ class FieldTracker:
         """
         config: Object = request.obj if request.obj is not None else {}
         check_config(resource, request, config)
-        at = Field("@", ref=resource.kind.schema)
+        type_ = Field("@", ref=resource.kind.schema)
         try:
-            typed.check(config, at)
+            typed.check(config, type_)
         except typed.Invalid as error:
-            raise _untyped(config, error) from None
+            raise _typed_patch_error(config, error) from None
         live: Object = old if old is not None else {"apiVersion": resource.api_version, "kind": resource.kind.kind, "metadata": {}}
-        managed = _decoded(live["metadata"].get(KEY))
+        managed = _decode_managers(live["metadata"].get(KEY))
         before = _comparable(live, resource)
         if not managed.claims:
             first = entries.identity(BEFORE_FIRST_APPLY, UPDATE, version_of(resource, request), request.subresource)
@@ -257,7 +265,7 @@ class FieldTracker:
         manager = entries.identity(name, APPLY, version_of(resource, request), request.subresource)
         if old is None:
             config = {**config, "metadata": {key: value for key, value in _metadata_of(config).items() if key != "resourceVersion"}}
-        new, managed = self._applied(resource, request, before, config, managed, manager)
+        new, managed = self._merge_config(resource, request, before, config, managed, manager)
         if new is None:
             return _with_managers(live, managed)
         check_types(resource, config)
@@ -265,22 +273,23 @@ class FieldTracker:
         result.setdefault("metadata", {})
         return _with_last_applied(result, config) if name == KUBECTL else result
 
-    def _applied(
+    def _merge_config(
         self, resource: Resource, request: Request, before: Object, config: Object, managed: Managed, manager: str
     ) -> tuple[Object | None, Managed]:
-        at, version = Field("@", ref=resource.kind.schema), version_of(resource, request)
+        """Merge ``config`` into ``before``. Return the object, or None if it is unchanged, and its managers. Raises 409."""
+        type_, version = Field("@", ref=resource.kind.schema), version_of(resource, request)
         force = bool(request.options.get("force"))
-        ignored = ignored_of(resource, request.subresource)
+        ignored = ignored_paths(resource, request.subresource)
         try:
-            new, claims = applied(before, config, at, managed.claims, manager, version, force, ignored)
+            new, claims = applied(before, config, type_, managed.claims, manager, version, force, ignored)
         except Conflicts as found:
             conflicts = found.conflicts
             if request.options.get("fieldManager") == KUBECTL:
-                conflicts = _not_from_last_applied(conflicts, before, at)
+                conflicts = _not_from_last_applied(conflicts, before, type_)
             if conflicts:
                 raise entries.conflict_error(conflicts) from None
-            new, claims = applied(before, config, at, managed.claims, manager, version, True, ignored)
-        result = _stripped(Managed(claims, dict(managed.times)), manager)
+            new, claims = applied(before, config, type_, managed.claims, manager, version, True, ignored)
+        result = _without_unowned(Managed(claims, dict(managed.times)), manager)
         if new is not None:
             result.times[manager] = self._now_text()
         return new, result
@@ -294,44 +303,48 @@ class FieldTracker:
         The managers of the object's ``spec.replicas`` become the managers of the Scale's. After the change, the Scale's managers become the
         owners of that field in the object. Upstream: managedfields/scalehandler.go.
         """
-        parents = _decoded(old["metadata"].get(KEY))
-        inner = {name: claim._replace(paths=REPLICAS, version=SCALE.api_version) for name, claim in parents.claims.items() if _owns(claim)}
-        live = _with_managers(scale, Managed(inner, parents.times))
+        object_managers = _decode_managers(old["metadata"].get(KEY))
+        scale_claims = {
+            name: claim._replace(paths=REPLICAS, version=SCALE.api_version)
+            for name, claim in object_managers.claims.items()
+            if _owns_replicas(claim)
+        }
+        live = _with_managers(scale, Managed(scale_claims, object_managers.times))
         new = change(live)
         if KEY in old["metadata"] and request.options.get("patchType") != "apply":
-            managed = _managed(new, live, request.subresource)
+            managed = _initial_managers(new, live, request.subresource)
             new = _with_managers(new, self._updated(SCALE, request, new, live, managed))
-        owned = _decoded(new["metadata"].get(KEY)).claims
+        owned = _decode_managers(new["metadata"].get(KEY)).claims
         claims = {}
-        for name, claim in parents.claims.items():
+        for name, claim in object_managers.claims.items():
             paths = claim.paths if name in owned else claim.paths - REPLICAS
             owned.pop(name, None)
             if paths:
                 claims[name] = claim._replace(paths=paths)
         version = old["apiVersion"]
         claims |= {name: Claim(REPLICAS, version, claim.applied) for name, claim in owned.items() if claim.paths == REPLICAS}
-        return new, entries.encode(Managed(claims, parents.times))
+        return new, entries.encode(Managed(claims, object_managers.times))
 
 
-def _owns(claim: Claim) -> bool:
+def _owns_replicas(claim: Claim) -> bool:
     return claim.paths >= REPLICAS
 
 
-def _timeless(entry: Object) -> str:
+def _json_without_time(entry: Object) -> str:
     return orjson.dumps({key: value for key, value in entry.items() if key != "time"}, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, at: Field) -> list[tuple[str, Path]]:
+def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, type_: Field) -> list[tuple[str, Path]]:
     """The conflicts that remain for kubectl, which may take over the fields that a client-side apply has set and that are unchanged since.
     """
     text = (live["metadata"].get("annotations") or {}).get(LAST_APPLIED, "")
     try:
         last = orjson.loads(text)
-        typed.check(last, at)
+        typed.check(last, type_)
     except ValueError:
         return conflicts
-    difference = typed.compare(last, live, at)
-    allowed = typed.field_set(last, at) - difference.modified - difference.added - difference.removed
+    difference = typed.compare(last, live, type_)
+    allowed = typed.field_set(last, type_) - difference.modified - difference.added - difference.removed
     return [conflict for conflict in conflicts if conflict[1] not in allowed]
 
 
@@ -351,8 +364,8 @@ def check_config(resource: Resource, request: Request, config: Object) -> None:
     """Raise 400 when the body cannot be applied to this resource at all."""
     version, kind = config.get("apiVersion") or "", config.get("kind") or ""
     if (version, kind) != (resource.api_version, resource.kind.kind):
-        shown = version if "/" in version else f"/{version}" if version else "/"
-        raise bad_request(f"invalid object type: {shown}, Kind={kind}")
+        group_version = version if "/" in version else f"/{version}"
+        raise bad_request(f"invalid object type: {group_version}, Kind={kind}")
     metadata = _metadata_of(config)
     if metadata.get(KEY) is not None:
         raise bad_request("metadata.managedFields must be nil")
@@ -365,18 +378,18 @@ def check_types(resource: Resource, config: Object) -> None:
     for problem in schema.check(config, resource.kind.schema):
         if problem.kind == "type":
             why = f"unable to convert unstructured object to {_type_text(config)}: {restore_message(problem)}"
-            raise ApiError(500, "", f"failed to convert new object ({_place_text(config)}) to proper version: {why}")
+            raise ApiError(500, "", f"failed to convert new object ({_object_text(config)}) to proper version: {why}")
 
 
 def _metadata_of(config: Object) -> Object:
     return config["metadata"] if isinstance(config.get("metadata"), dict) else {}
 
 
-def _untyped(config: Object, error: typed.Invalid) -> ApiError:
-    return ApiError(500, "", f"failed to create typed patch object ({_place_text(config)}): {error}")
+def _typed_patch_error(config: Object, error: typed.Invalid) -> ApiError:
+    return ApiError(500, "", f"failed to create typed patch object ({_object_text(config)}): {error}")
 
 
-def _place_text(config: Object) -> str:
+def _object_text(config: Object) -> str:
     metadata = _metadata_of(config)
     return f"{metadata.get('namespace', '')}/{metadata.get('name', '')}; {_type_text(config)}"
 

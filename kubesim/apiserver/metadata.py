@@ -1,7 +1,7 @@
-"""The fields of ``metadata`` that the server sets, as pure functions of the old and the new object. Each kind validates the result.
+"""Computes the fields of ``metadata`` that the server sets, and checks a request body's type and namespace.
 
 ``for_create`` and ``for_update`` return a new dict with an empty ``resourceVersion``. That is the only field that is ever written in place:
-``stamp`` sets it once the store has assigned the revision.
+``set_resource_version`` sets it once the store has assigned the revision.
 
 Upstream: apiserver/pkg/registry/rest/{create,update,meta}.go.
 """
@@ -22,30 +22,30 @@ KEPT_AT_CREATE = ("labels", "annotations", "ownerReferences", "finalizers", "man
 IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 
-def stamped(found: Any) -> Object:
-    """The object of an etcd record, with its resourceVersion set. The writing server sets it, but another may read the record first."""
-    obj: Object = found.value
+def stamped(record: Any) -> Object:
+    """Return the object in an etcd record. Set its resourceVersion if the server that wrote it has not done so yet."""
+    obj: Object = record.value
     if not obj["metadata"]["resourceVersion"]:
-        stamp(obj, found.mod_revision)
+        set_resource_version(obj, record.mod_revision)
     return obj
 
 
-def all_stamped(found: list[Any]) -> list[Object]:
+def stored_objects(records: list[Any]) -> list[Object]:
     """``stamped`` for each record."""
-    return [stamped(each) for each in found]
+    return [stamped(each) for each in records]
 
 
-def as_read(resource: Resource, found: Any) -> Object:
-    """``stamped``, with the defaults that a custom resource's definition has now. Upstream applies them whenever it decodes from etcd."""
-    return resource.kind.default(stamped(found)) if resource.kind.defaults_on_read else stamped(found)
+def as_read(resource: Resource, record: Any) -> Object:
+    """Return the object in an etcd record as a client reads it. As upstream, a custom resource gets the current defaults of its CRD."""
+    return resource.kind.default(stamped(record)) if resource.kind.defaults_on_read else stamped(record)
 
 
-def all_as_read(resource: Resource, found: list[Any]) -> list[Object]:
+def all_as_read(resource: Resource, records: list[Any]) -> list[Object]:
     """``as_read`` for each record."""
-    return list(map(resource.kind.default, all_stamped(found))) if resource.kind.defaults_on_read else all_stamped(found)
+    return list(map(resource.kind.default, stored_objects(records))) if resource.kind.defaults_on_read else stored_objects(records)
 
 
-def stamp(obj: Object, revision: int) -> None:
+def set_resource_version(obj: Object, revision: int) -> None:
     """Set the resourceVersion of a newly written object in place, even if it is frozen."""
     dict.__setitem__(obj["metadata"], "resourceVersion", str(revision))
 
@@ -61,23 +61,23 @@ def check_type(resource: Resource, obj: Object) -> None:
     if kind.is_custom:
         raise custom_type_error(resource, obj)
     head = f'{name} in version "{version.rpartition("/")[2]}" cannot be handled as a {kind.kind}: '
-    raise bad_request(head + unfit(version, name, kind))
+    raise bad_request(head + wrong_kind_message(version, name, kind))
 
 
 def custom_type_error(resource: Resource, obj: Object) -> ApiError:
     """The 422 for a custom resource with the wrong apiVersion or kind."""
-    wanted = {"kind": resource.kind.kind, "apiVersion": resource.api_version}
-    errors = [field.invalid(name, obj[name], f"must be {right}") for name, right in wanted.items() if obj.get(name, right) != right]
+    expected = {"kind": resource.kind.kind, "apiVersion": resource.api_version}
+    errors = [field.invalid(name, obj[name], f"must be {value}") for name, value in expected.items() if obj.get(name, value) != value]
     return invalid(obj["kind"], (obj.get("metadata") or {}).get("name", ""), errors, resource.kind.group)
 
 
-def check_namespace(wanted: str, given: str | None) -> None:
+def check_namespace(expected: str, given: str | None) -> None:
     """Raise 400 if the body names another namespace than the request. For a cluster-scoped object it is ignored."""
-    if wanted and given and given != wanted:
+    if expected and given and given != expected:
         raise bad_request("the namespace of the provided object does not match the namespace sent on the request")
 
 
-def unfit(version: str, name: str, kind: Kind) -> str:
+def wrong_kind_message(version: str, name: str, kind: Kind) -> str:
     """Upstream's message for a body that is not of ``kind``: its type is unknown, or cannot be converted."""
     if KINDS.find_gvk(version, name.removesuffix("List")) is None:
         return f'no kind "{name}" is registered for version "{version}" in scheme "k8s.io/kubernetes/pkg/api/legacyscheme/scheme.go:30"'
@@ -118,8 +118,8 @@ def for_update(given: Object, old: Object) -> Object:
                 metadata[key] = old[key]
         if "deletionTimestamp" in old:
             metadata["deletionTimestamp"] = old["deletionTimestamp"]
-        _keep(metadata, old, "creationTimestamp")
-        _keep(metadata, old, "generation")
+        _restore_field(metadata, old, "creationTimestamp")
+        _restore_field(metadata, old, "generation")
         for key in ("labels", "annotations", "ownerReferences", "finalizers"):
             if key in metadata and not metadata[key]:
                 del metadata[key]
@@ -131,7 +131,7 @@ def for_update(given: Object, old: Object) -> Object:
     return metadata
 
 
-def _keep(metadata: Object, old: Object, key: str) -> None:
+def _restore_field(metadata: Object, old: Object, key: str) -> None:
     if key in old:
         metadata[key] = old[key]
     else:
@@ -151,7 +151,7 @@ def without_duplicates(references: list[Object]) -> list[Object]:
 
 # By default, a change outside metadata and status increments the generation. For these resources, so does a change of the listed metadata
 # fields. With None, nothing does.
-COUNTED_METADATA: dict[str, tuple[str, ...] | None] = {
+GENERATION_METADATA: dict[str, tuple[str, ...] | None] = {
     "deployments.apps": ("annotations",),
     "endpointslices.discovery.k8s.io": ("labels",),
     "priorityclasses.scheduling.k8s.io": None,
@@ -160,17 +160,17 @@ COUNTED_METADATA: dict[str, tuple[str, ...] | None] = {
 
 def is_next_generation(resource: Resource, new: Object, old: Object) -> bool:
     """Whether an update of the main resource increments ``metadata.generation``."""
-    counted = COUNTED_METADATA.get(resource.name, ())
-    if counted is None:
+    metadata_fields = GENERATION_METADATA.get(resource.name, ())
+    if metadata_fields is None:
         return False
     after, before = new["metadata"], old["metadata"]
-    if spec_changed(new, old) or is_retyped(resource, new, old) or any(after.get(key) != before.get(key) for key in counted):
+    if spec_changed(new, old) or has_type_change(resource, new, old) or any(after.get(key) != before.get(key) for key in metadata_fields):
         return True
-    is_plain = resource.kind.is_custom and "status" not in resource.kind.subresources  # its status is then an ordinary field
-    return is_plain and new.get("status") != old.get("status")
+    has_inline_status = resource.kind.is_custom and "status" not in resource.kind.subresources  # its status is then an ordinary field
+    return has_inline_status and new.get("status") != old.get("status")
 
 
-def is_retyped(resource: Resource, new: Object, old: Object) -> bool:
+def has_type_change(resource: Resource, new: Object, old: Object) -> bool:
     """Whether a custom resource has a change that ``==`` misses: true for 1, or false for 0."""
     return resource.kind.is_custom and any(value == old.get(key) and not equal(value, old.get(key)) for key, value in new.items())
 
@@ -183,6 +183,6 @@ def spec_changed(new: Object, old: Object) -> bool:
     return any(key not in new for key in old if key not in ("metadata", "status"))
 
 
-def same_but_version(new: Object, old: Object) -> bool:
+def equal_except_version(new: Object, old: Object) -> bool:
     """Whether an update changes nothing at all (the resourceVersion aside), so that nothing needs to be written."""
     return equal_except(new, old, "metadata") and equal_except(new["metadata"], old["metadata"], "resourceVersion")

@@ -12,15 +12,15 @@ from kubesim.api.errors import FieldError, bad_request, invalid
 Options = dict[str, Any]
 MANAGER_BYTES_MAX = 128
 VALIDATIONS = ("", "Ignore", "Strict", "Warn")
-KINDS = {"create": "CreateOptions", "update": "UpdateOptions", "patch": "PatchOptions"}
-LIST_TEXTS = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch")
-DELETE_TEXTS = ("gracePeriodSeconds", "propagationPolicy", "orphanDependents")
+OPTION_KINDS = {"create": "CreateOptions", "update": "UpdateOptions", "patch": "PatchOptions"}
+LIST_PARAMETERS = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch")
+DELETE_PARAMETERS = ("gracePeriodSeconds", "propagationPolicy", "orphanDependents")
 _FALSE = ("false", "0", "", "False", "FALSE", "f", "F")
 INT64_MAX = 2**63 - 1
 
 
 def is_true(text: str | None) -> bool:
-    """Whether a query value means true: upstream takes everything but "false" and "0"."""
+    """Whether a query value means true, which is anything but an absent or empty value or a spelling of "false" or "0"."""
     return text is not None and text not in _FALSE
 
 
@@ -51,17 +51,17 @@ def write_options(verb: str, query: Mapping[str, str], user_agent: str = "", pat
     if patch_type == "apply" and not manager:
         errors.append(field.required("fieldManager", "is required for apply patch"))
     errors += _manager_errors(manager)
-    dry = query.get("dryRun")
-    if dry and dry != "All":
-        errors.append(field.not_supported("dryRun", [dry], ("All",)))
+    dry_run = query.get("dryRun")
+    if dry_run and dry_run != "All":
+        errors.append(field.not_supported("dryRun", [dry_run], ("All",)))
     validation = query.get("fieldValidation", "")
     if validation and validation not in VALIDATIONS:
         errors.append(field.not_supported("fieldValidation", validation, VALIDATIONS))
     if errors:
-        raise invalid(KINDS[verb], "", errors, "meta.k8s.io")
+        raise invalid(OPTION_KINDS[verb], "", errors, "meta.k8s.io")
     if manager:
         options["fieldManager"] = manager
-    if dry:
+    if dry_run:
         options["dryRun"] = True
     if validation:
         options["fieldValidation"] = validation
@@ -83,7 +83,7 @@ def _manager_errors(manager: str) -> list[FieldError]:
 
 def list_options(query: Mapping[str, str]) -> Options:
     """The options of a list or deletecollection. Raises ApiError 400 if ``limit`` or ``timeoutSeconds`` is not a number."""
-    options: Options = {name: query[name] for name in LIST_TEXTS if query.get(name)}
+    options: Options = {name: query[name] for name in LIST_PARAMETERS if query.get(name)}
     for name in ("limit", "timeoutSeconds"):
         if query.get(name):
             number = integer(query[name])
@@ -96,16 +96,16 @@ def delete_options(query: Mapping[str, str], body: Mapping[str, Any]) -> Options
     """The options of a delete: those of its body, or of its query when it has none. Raises ApiError 400 or 422."""
     if body:
         options = {name: value for name, value in body.items() if name not in ("kind", "apiVersion", "dryRun") and value is not None}
-        dry = body.get("dryRun")
+        dry_run = body.get("dryRun")
     else:
-        options = {name: query[name] for name in DELETE_TEXTS if query.get(name)}
+        options = {name: query[name] for name in DELETE_PARAMETERS if query.get(name)}
         if "gracePeriodSeconds" in options:
             options["gracePeriodSeconds"] = integer(options["gracePeriodSeconds"])
         if "orphanDependents" in options:
             options["orphanDependents"] = is_true(options["orphanDependents"])
-        dry = [query["dryRun"]] if query.get("dryRun") else None
-    if dry and dry != ["All"]:
-        raise invalid("DeleteOptions", "", [field.not_supported("dryRun", dry, ("All",))], "meta.k8s.io")
-    if dry or query.get("dryRun") == "All":
+        dry_run = [query["dryRun"]] if query.get("dryRun") else None
+    if dry_run and dry_run != ["All"]:
+        raise invalid("DeleteOptions", "", [field.not_supported("dryRun", dry_run, ("All",))], "meta.k8s.io")
+    if dry_run or query.get("dryRun") == "All":
         options["dryRun"] = True
     return options

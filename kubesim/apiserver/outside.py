@@ -1,9 +1,8 @@
-"""The apiserver's outbound calls, to admission webhooks, conversion webhooks and aggregated APIs.
+"""The apiserver's outbound HTTP calls, to admission webhooks, conversion webhooks and aggregated APIs.
 
-Request handlers use no sockets. A handler yields ``("ask", Question)``, just as it yields etcd requests, and the driver passes that to its
-``Outside``. For a served cluster this is an HTTP client. In process it is ``Callables``: Python functions that respond in virtual time.
-
-A response that takes time suspends the handler: ``ApiServer.call`` raises ``Suspended``, and the caller continues with its ``then``.
+Request handlers are generators and use no sockets. A handler yields ``("ask", Question)``, and the apiserver sends that request
+through its ``Outside``. For a cluster that is served over HTTP, this is a real HTTP client. In process it is ``Callables``,
+which calls Python functions in virtual time. A slow response suspends the handler: ``ApiServer.call`` then raises ``Suspended``.
 
 Upstream: apiserver/pkg/util/webhook (client.go, serviceresolver.go).
 """
@@ -32,7 +31,7 @@ class Question(NamedTuple):
 
     Attributes:
         service: The (namespace, name, port) if the URL names a Service.
-        authority: The CA bundle, as PEM.
+        ca_bundle: The certificates of the CAs to trust, as PEM.
         user: The client's UserInfo, if this request is forwarded to an aggregated API. It may then have any method, and no body.
     """
 
@@ -56,15 +55,15 @@ class Reply(NamedTuple):
 
 
 Done = Callable[[Reply], object]
-Asked = Question | list[Question | Reply]  # a list is sent in parallel, and gets a list of replies in the same order
+OutboundRequests = Question | list[Question | Reply]  # a list is sent in parallel, and gets a list of replies in the same order
 DEADLINE = "context deadline exceeded"
 
 
 class Outside(Protocol):
-    """Makes the outbound calls."""
+    """The client through which the apiserver sends outbound requests. In each method, ``question`` is the request."""
 
     def ask(self, question: Question) -> Reply | None:
-        """Return the reply if it is available synchronously, and None if it takes time."""
+        """Send a request and return the reply, if that is possible synchronously. Otherwise return None; use ``ask_later`` then."""
 
     def ask_later(self, question: Question, done: Done) -> None:
         """Send a request. ``done`` gets the reply, always after this has returned."""
@@ -77,47 +76,49 @@ class Outside(Protocol):
         """The registered Python functions."""
 
 
-def is_skipped(outside: Outside, cluster: Policy, question: Question) -> bool:
-    """Whether a webhook is not called: no function answers for it, and only simulated Pods are behind its Service."""
-    if question.service is None or outside.functions.knows(question) or outside.functions.simulated.has_program(question):
+def is_skipped(client: Outside, cluster: Policy, request: Question) -> bool:
+    """Whether a webhook is skipped: no Python function or local program serves it, and only simulated Pods back its Service."""
+    if request.service is None or client.functions.knows(request) or client.functions.simulated.has_program(request):
         return False
-    return outside.functions.simulated.skips(cluster, *question.service[:2])
+    return client.functions.simulated.skips(cluster, *request.service[:2])
 
 
-def answer(outside: Outside, asked: Asked) -> Any:
-    """Return the reply, or all replies, if available synchronously. Otherwise return None; replies so far replace their questions in the
-    list.
+def send_now(client: Outside, requests: OutboundRequests) -> Any:
+    """Send one request or a list of requests synchronously, and return the reply or the list of replies.
+
+    Return None if any reply takes time. In a list, each request that has got its reply is replaced by that reply, so that ``send_async``
+    sends only the others.
     """
-    if not isinstance(asked, list):
-        return outside.ask(asked)
-    for index, question in enumerate(asked):
-        if isinstance(question, Question):
-            asked[index] = outside.ask(question) or question
-    return None if any(isinstance(each, Question) for each in asked) else asked
+    if not isinstance(requests, list):
+        return client.ask(requests)
+    for index, request in enumerate(requests):
+        if isinstance(request, Question):
+            requests[index] = client.ask(request) or request
+    return None if any(isinstance(each, Question) for each in requests) else requests
 
 
-def answer_later(outside: Outside, asked: Asked, done: Callable[[Any], object]) -> None:
+def send_async(client: Outside, requests: OutboundRequests, done: Callable[[Any], object]) -> None:
     """Send the outstanding requests. ``done`` gets the reply, or the list of them once it is complete."""
-    if not isinstance(asked, list):
-        outside.ask_later(asked, done)
+    if not isinstance(requests, list):
+        client.ask_later(requests, done)
         return
-    waiting = [index for index, question in enumerate(asked) if isinstance(question, Question)]
-    count = len(waiting)
+    pending = [index for index, request in enumerate(requests) if isinstance(request, Question)]
+    count = len(pending)
 
-    def put(index: int, reply: Reply) -> None:
+    def on_reply(index: int, reply: Reply) -> None:
         nonlocal count
-        asked[index] = reply
+        requests[index] = reply
         count -= 1
         if not count:
-            done(asked)
+            done(requests)
 
-    for index in waiting:
-        question = asked[index]
-        assert isinstance(question, Question)
-        outside.ask_later(question, partial(put, index))
+    for index in pending:
+        request = requests[index]
+        assert isinstance(request, Question)
+        client.ask_later(request, partial(on_reply, index))
 
 
-class Handler(NamedTuple):
+class RegisteredFunction(NamedTuple):
     """A registered function, and its latency."""
 
     function: Callable[[Object], Any]
@@ -129,11 +130,13 @@ class Callables:
 
     A webhook gets the posted document and returns the response. An ApiError that it raises becomes an HTTP error, and any other exception a
     dropped connection. A function for an aggregated API gets each request as ``{"method", "path", "query", "user", "object"}``.
+
+    Users reach this object as ``Cluster.webhooks``. In its methods, ``question`` is the outbound request.
     """
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        self._handlers: dict[str, Handler] = {}
+        self._handlers: dict[str, RegisteredFunction] = {}
         self.simulated = SimulatedWebhooks()
 
     @property
@@ -160,30 +163,31 @@ class Callables:
             raise ValueError(f"latency_ns is {latency_ns}; expected 0 or more")
         if len(self._handlers) >= HANDLERS_MAX:
             raise ValueError(f"there are {HANDLERS_MAX} functions already, which is the limit")
-        self._handlers[where] = Handler(function, latency_ns)
+        self._handlers[where] = RegisteredFunction(function, latency_ns)
 
     def forget(self, where: str) -> None:
         """Remove the function for ``where``, if there is one."""
         self._handlers.pop(where, None)
 
-    def _find(self, question: Question) -> Handler | None:
-        text = question.url
-        if question.service is not None:
-            found = self._handlers.get("/".join(question.service[:2]))
-            if found is not None or question.user is None:
+    def _find(self, request: Question) -> RegisteredFunction | None:
+        """Return the function for the request's Service, or else the one with the longest matching URL or path prefix."""
+        target = request.url
+        if request.service is not None:
+            found = self._handlers.get("/".join(request.service[:2]))
+            if found is not None or request.user is None:
                 return found
-            text = urlsplit(text).path
-        fitting = [where for where in self._handlers if text.startswith(where)]
-        return self._handlers[max(fitting, key=len)] if fitting else None
+            target = urlsplit(target).path
+        prefixes = [where for where in self._handlers if target.startswith(where)]
+        return self._handlers[max(prefixes, key=len)] if prefixes else None
 
     def ask(self, question: Question) -> Reply:
         """Call the function now, and return its reply."""
         handler = self._find(question)
         if handler is None:
-            return Reply(failure=unreachable(question))
+            return Reply(failure=connection_error(question))
         if handler.latency_ns >= question.timeout_ns:
             return Reply(failure=DEADLINE)
-        document = copy(question.body if question.user is None else handed_on(question))  # the function may edit it
+        document = copy(question.body if question.user is None else forwarded_document(question))  # the function may edit it
         try:
             return Reply(body=orjson.dumps(handler.function(document)))
         except ApiError as error:
@@ -198,18 +202,18 @@ class Callables:
         self._kernel.after(latency_ns, lambda: done(self.ask(question)))
 
 
-def handed_on(question: Question) -> Object:
+def forwarded_document(request: Question) -> Object:
     """A forwarded request in the form that a function for an aggregated API gets."""
-    parts = urlsplit(question.url)
+    parts = urlsplit(request.url)
     query = dict(parse_qsl(parts.query, keep_blank_values=True))
-    return {"method": question.method, "path": unquote(parts.path), "query": query, "user": question.user, "object": question.body}
+    return {"method": request.method, "path": unquote(parts.path), "query": query, "user": request.user, "object": request.body}
 
 
-def unreachable(question: Question) -> str:
+def connection_error(request: Question) -> str:
     """Go's error message for a request to an address without a server."""
-    if question.service is not None and question.user is None:
-        return f'service "{question.service[1]}" not found'
-    parts = urlsplit(question.url)
+    if request.service is not None and request.user is None:
+        return f'service "{request.service[1]}" not found'
+    parts = urlsplit(request.url)
     host, port = parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)
     if host.replace(".", "").isdigit() or ":" in host:
         return f"dial tcp {f'[{host}]' if ':' in host else host}:{port}: connect: connection refused"

@@ -1,7 +1,9 @@
 """The write pipeline of every create, update and patch: prepare, admit, validate, commit.
 
-Each stage has its own cache: defaults and validation by the identity of a spec (``api/kinds``), admission per template
-(``admission/chain.py``). Upstream: endpoints/handlers, registry/rest and registry/generic/registry/store.go.
+Request handlers call ``Pipeline.write``, a generator that yields etcd requests and webhook calls. Defaulting, validation (``api/kinds``)
+and admission (``admission/chain.py``) cache their results by the identity of the spec, which the Pods of one template share.
+
+Upstream: endpoints/handlers, registry/rest and registry/generic/registry/store.go.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -14,15 +16,15 @@ from kubesim.api.kinds.event import size_limits
 from kubesim.api.limits import POD_COUNTS, check_pod_count, check_size
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin
-from kubesim.apiserver.deletion import may_vanish
+from kubesim.apiserver.deletion import is_removable
 from kubesim.apiserver.dynamic.dispatcher import Dynamic, Versions
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.event_leases import EventLeases
 from kubesim.apiserver.managed_fields import FieldTracker
-from kubesim.apiserver.metadata import is_retyped, same_but_version
+from kubesim.apiserver.metadata import equal_except_version, has_type_change
 from kubesim.apiserver.quota import RESOURCE as QUOTAS
 from kubesim.apiserver.quota import charge, is_charged_update
-from kubesim.apiserver.registry import CONFIGURED, EVENTS, Resource
+from kubesim.apiserver.registry import ADMISSION_CONFIG, EVENTS, Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.services import ServiceExtension
 from kubesim.apiserver.storage import Storage
@@ -30,34 +32,35 @@ from kubesim.apiserver.warnings import warn
 from kubesim.types import Object
 
 GENERATED_NAME_TRIES_MAX = 8
-FILLED_WHEN_READ = ("persistentvolumeclaims",)  # first stored with an empty status, whose phase upstream defaults on every read
+# Upstream first stores these with an empty status and defaults the phase on every read, so even a no-op first update is a write.
+FILLED_WHEN_READ = ("persistentvolumeclaims",)
 
 
 class View(NamedTuple):
     """How webhooks see an object through a subresource such as Scale, and how their change is merged back."""
 
-    shown: Callable[[Object], Object]
-    replaced: Callable[[Object, Object], Object]
+    project: Callable[[Object], Object]  # the object -> what webhooks get
+    merge: Callable[[Object, Object], Object]  # (the object, what webhooks returned) -> the changed object
 
 
-WHOLE = View(lambda obj: obj, lambda obj, changed: changed)
+IDENTITY_VIEW = View(lambda obj: obj, lambda obj, changed: changed)
 
 
 @dataclass(frozen=True, slots=True)
 class Strategy:
-    """What differs between kinds of writes.
+    """The step in which a create, an update and the updates of each subresource differ.
 
     ``complete(api, resource, request, new, old)`` is upstream's BeforeCreate or BeforeUpdate: it returns the object to store or raises 422.
-    Built-in admission plugins and warnings apply when ``is_whole``, that is, not to subresources such as status.
+    Built-in admission plugins and warnings apply only if ``is_main_resource``, which is false for subresources such as status.
     """
 
     complete: Callable[["Pipeline", Resource, Request, Object, Any], Object]
-    is_whole: bool = False
-    view: View = WHOLE
+    is_main_resource: bool = False
+    view: View = IDENTITY_VIEW
 
 
 class Pipeline:
-    """The stages of a write. This is all that request handlers see of the server."""
+    """The stages of a write, and the state that they need. Request handlers get this as ``api``, and reach storage through it."""
 
     def __init__(self, storage: Storage, plugins: Sequence[Plugin], versions_of: Versions, service_cidr: str, track_fields: bool) -> None:
         kernel = storage.kernel
@@ -71,30 +74,33 @@ class Pipeline:
         self._has_quotas = bool(storage.peek_all(QUOTAS))
 
     def write(
-        self, resource: Resource, request: Request, strategy: Strategy, obj: Object, found: Any = None
+        self, resource: Resource, request: Request, strategy: Strategy, obj: Object, record: Any = None
     ) -> Generator[Any, Any, Object | None]:
-        """Create ``obj``, or replace the etcd record ``found`` with it. Return the stored object, or None if ``found`` is stale."""
-        old = None if found is None else found.value
+        """Create ``obj``, or replace the object in etcd's ``record``. Return the stored object, or None if ``record`` is stale."""
+        old = None if record is None else record.value
         if old is not None and resource.kind.defaults_on_read:
             old = resource.kind.default(old)
-        written = _as_written(resource, request) if resource.kind.is_custom else resource
-        obj = self._prepare(written, request, obj, old)
+        versioned = _in_request_version(resource, request) if resource.kind.is_custom else resource
+        obj = self._prepare(versioned, request, obj, old)
         name = request.name if old else obj["metadata"].get("name") or obj["metadata"].get("generateName") or ""
         write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)
-        admitted, review = self.admission.mutate(write) if strategy.is_whole else obj, None
+        admitted = self.admission.mutate(write) if strategy.is_main_resource else obj
+        review = None
         if self.dynamic.is_on and "skipsWebhooks" not in request.options:
             admitted, review = yield from self._admit_dynamic(write, strategy)
-        for _ in range(1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX):
-            self._validate(write, written, strategy, admitted)
+        tries = 1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX  # only a generated name is retried
+        for _ in range(tries):
+            self._validate(write, versioned, strategy, admitted)
             if review is not None:
-                review.obj, review.name = strategy.view.shown(write.obj), write.name
+                review.obj, review.name = strategy.view.project(write.obj), write.name
                 yield from self.dynamic.validate(review)
             if self._has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
                 yield from charge(self.storage, resource, request, write.obj, old)
-            stored = yield from (self._replace(write, found) if old else self._insert(write))
+            stored = yield from (self._replace(write, record) if old else self._insert(write))
             if stored is not None or old:
                 return stored
-        raise _name_taken(write, (yield ("get", resource.key(write.namespace, write.name))))
+        existing = yield ("get", resource.key(write.namespace, write.name))
+        raise _already_exists_error(write, existing)
 
     def _prepare(self, resource: Resource, request: Request, obj: Object, old: Object | None) -> Object:
         """Set defaults and managed fields."""
@@ -103,27 +109,29 @@ class Pipeline:
         is_tracked = "managedFields" in obj["metadata"]
         if old is None:
             return self.fields.created(resource, request, obj) if is_tracked or self.fields.is_on else obj
-        return self.fields.changed(resource, request, obj, old) if is_tracked or "managedFields" in old["metadata"] else obj
+        return self.fields.track_update(resource, request, obj, old) if is_tracked or "managedFields" in old["metadata"] else obj
 
     def _admit_dynamic(self, write: Attributes, strategy: Strategy) -> Generator[Any, Any, tuple[Object, Operation]]:
         """Run mutating policies and webhooks. Return the object, and the review that the validating ones continue."""
-        obj, view, metadata = write.obj, strategy.view, write.obj["metadata"]
+        obj, view = write.obj, strategy.view
+        metadata = obj["metadata"]
         if write.resource.namespaced and not metadata.get("namespace"):
             obj = {**obj, "metadata": {**metadata, "namespace": write.namespace}}
-        old = write.old and view.shown(write.old)
-        review = Operation(write.operation, write.resource, write.request, view.shown(obj), old, metadata.get("name") or "")
-        reinvoke = partial(self._reinvoke, write) if strategy.is_whole and view is WHOLE else None
-        return view.replaced(obj, (yield from self.dynamic.mutate(review, reinvoke))), review
+        old = write.old and view.project(write.old)
+        review = Operation(write.operation, write.resource, write.request, view.project(obj), old, metadata.get("name") or "")
+        reinvoke = partial(self._reinvoke, write) if strategy.is_main_resource and view is IDENTITY_VIEW else None
+        mutated = yield from self.dynamic.mutate(review, reinvoke)
+        return view.merge(obj, mutated), review
 
     def _reinvoke(self, write: Attributes, obj: Object) -> Object:
         write.obj = obj
         return self.admission.mutate(write)
 
-    def _validate(self, write: Attributes, written: Resource, strategy: Strategy, admitted: Object) -> None:
-        """Complete and validate the object, and leave it in ``write``."""
-        obj = write.obj = strategy.complete(self, written, write.request, admitted, write.old)
+    def _validate(self, write: Attributes, versioned: Resource, strategy: Strategy, admitted: Object) -> None:
+        """Run the strategy and the built-in validation. Store the resulting object and its name in ``write``."""
+        obj = write.obj = strategy.complete(self, versioned, write.request, admitted, write.old)
         write.name = obj["metadata"]["name"]
-        if strategy.is_whole:
+        if strategy.is_main_resource:
             if write.resource.name in POD_COUNTS:
                 check_pod_count(write.resource.name, obj, write.old)
             if "warnings" in write.request.options:
@@ -132,61 +140,65 @@ class Pipeline:
         if "userInfo" in write.request.options:  # from an HTTP client
             check_size(obj, write.old)
         if write.old and "managedFields" in obj["metadata"]:
-            write.obj = self.fields.settled(obj, write.old)
+            write.obj = self.fields.without_timestamp_changes(obj, write.old)
 
     def _insert(self, write: Attributes) -> Generator[Any, Any, Object | None]:
         """Commit a new object; None if its name is taken."""
-        resource, obj, is_dry = write.resource, write.obj, bool(write.request.options.get("dryRun"))
-        key, extension = resource.key(write.namespace, write.name), self.extensions.get(resource.name)
+        resource, obj = write.resource, write.obj
+        is_dry_run = bool(write.request.options.get("dryRun"))
+        key = resource.key(write.namespace, write.name)
+        extension = self.extensions.get(resource.name)
         if extension is not None:
-            obj = yield from extension.before_create(self.storage, obj, is_dry)
-        if is_dry:
+            obj = yield from extension.before_create(self.storage, obj, is_dry_run)
+        if is_dry_run:
             del obj["metadata"]["resourceVersion"]
             return obj if (yield ("get", key)) is None else None
-        lease = 0 if resource.name != EVENTS else self.event_leases.current() or (yield from self.event_leases.grant())
+        lease = 0
+        if resource.name == EVENTS:
+            lease = self.event_leases.current() or (yield from self.event_leases.grant())
         stored = yield from self.storage.put(write.request, resource, key, obj, 0, lease)
         if stored is None and extension is not None:
-            yield from extension.failed(obj, None)
+            yield from extension.after_failure(obj, None)
         return stored
 
-    def _replace(self, write: Attributes, found: Any) -> Generator[Any, Any, Object | None]:
-        """Commit an update, or remove an object that loses its last finalizer; None if ``found`` is stale."""
+    def _replace(self, write: Attributes, record: Any) -> Generator[Any, Any, Object | None]:
+        """Commit an update, or remove an object that loses its last finalizer; None if ``record`` is stale."""
         resource, obj, old = write.resource, write.obj, write.old
-        is_same = same_but_version(obj, old) and not is_retyped(resource, obj, old)
-        if is_same and not (found.version == 1 and resource.name in FILLED_WHEN_READ):
+        is_same = equal_except_version(obj, old) and not has_type_change(resource, obj, old)
+        if is_same and not (record.version == 1 and resource.name in FILLED_WHEN_READ):
             return old
         if write.request.options.get("dryRun"):
             return with_version_of(obj, old)
-        if "deletionTimestamp" in obj["metadata"] and may_vanish(obj) and not may_vanish(old):
-            revision = yield ("delete_if", found.key, found.mod_revision)
+        if "deletionTimestamp" in obj["metadata"] and is_removable(obj) and not is_removable(old):
+            revision = yield ("delete_if", record.key, record.mod_revision)
             if revision:
-                yield from self.deleted(write.request, resource, found.key, old, revision)
+                yield from self.finish_deletion(write.request, resource, record.key, old, revision)
             return with_version_of(obj, old) if revision else None
         extension = self.extensions.get(resource.name)
         if extension is not None:
             obj = yield from extension.before_update(self.storage, obj, old, False)
-        stored = yield from self.storage.put(write.request, resource, found.key, obj, found.mod_revision, found.lease)
+        stored = yield from self.storage.put(write.request, resource, record.key, obj, record.mod_revision, record.lease)
         if extension is not None:
-            yield from (extension.failed(obj, old) if stored is None else extension.after_update(stored, old))
+            yield from (extension.after_failure(obj, old) if stored is None else extension.after_update(stored, old))
         return stored
 
-    def deleted(self, request: Request, resource: Resource, key: bytes, obj: Object, revision: int) -> Generator[Any, Any, None]:
+    def finish_deletion(self, request: Request, resource: Resource, key: bytes, obj: Object, revision: int) -> Generator[Any, Any, None]:
         """Record a removal that etcd has accepted, and release what the object had allocated."""
         self.storage.log.committed(request, resource, key, obj, revision, True)
         if resource.name in self.extensions:
             yield from self.extensions[resource.name].after_delete(obj)
 
     def policy_changed(self, resource: Resource, revision: int) -> None:
-        """Invalidate what was cached about admission."""
+        """Invalidate the admission caches after a change to a resource that admission reads, such as a LimitRange."""
         if resource.name == QUOTAS:
             self._has_quotas = True
-        elif resource.name in CONFIGURED:
+        elif resource.name in ADMISSION_CONFIG:
             self.dynamic.changed()
         else:
             self.admission.policy_revision = max(self.admission.policy_revision, revision)
 
     def admit_events_like(self, event: Object) -> Mapping[str, int] | None:
-        """Check whether the Event sink may bypass ``write`` for Events like this one.
+        """Check whether the fast path for Events (``ServerSink``) may store Events like this one without calling ``write``.
 
         Return the size limits within which ``write`` would store them unchanged, or None if they must go through ``write``.
         """
@@ -209,21 +221,22 @@ def with_version_of(obj: Object, old: Object) -> Object:
     return {**obj, "metadata": {**obj["metadata"], "resourceVersion": old["metadata"]["resourceVersion"]}}
 
 
-def _as_written(resource: Resource, request: Request) -> Resource:
-    """A custom resource has the defaults and validation of the version in which it is written, not of the stored one."""
+def _in_request_version(resource: Resource, request: Request) -> Resource:
+    """Return a custom resource in the API version of the request, whose defaults and validation apply to the write."""
     version, in_version = request.options.get("apiVersion"), resource.kind.in_version
     kind = in_version(version) if version and in_version and version != resource.api_version else None
     return resource if kind is None else Resource(kind, resource.prefix)
 
 
 def _is_charged(write: Attributes) -> bool:
+    """Whether the write can change the usage of a ResourceQuota."""
     if write.old is None:
         return write.resource.namespaced and write.resource.name != EVENTS
     return is_charged_update(write.resource, write.request.subresource, write.obj, write.old)
 
 
-def _name_taken(write: Attributes, found: Any) -> ApiError:
+def _already_exists_error(write: Attributes, record: Any) -> ApiError:
     error = already_exists(write.resource.name, write.name)
-    if found is not None and "deletionTimestamp" in found.value["metadata"]:
+    if record is not None and "deletionTimestamp" in record.value["metadata"]:
         return ApiError(error.code, error.reason, f"object is being deleted: {error.message}", error.details)
     return error

@@ -7,7 +7,8 @@ It reads from a replica of etcd, which it lists once and then updates from a wat
 - A get or list first waits until the replica has reached etcd's current revision, like upstream's consistent reads from the cache.
 - A watch from a revision that the replica has not reached waits for it.
 
-``client/network_link.py`` describes the messages.
+A client message is ``("c", connection, ("open" | "more", parts))`` and a server message is ``("s", connection, parts)``. Each part is one
+request, response, watch or ping; ``client/network_link.py`` lists them.
 
 Upstream: apiserver/pkg/storage/etcd3/store.go (GuaranteedUpdate), cacher.go (ConsistentListFromCache, waitUntilFreshAndBlock).
 """
@@ -32,10 +33,10 @@ from kubesim.kernel.network import Network
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.wake import Wakeup
 
-ALL = (b"\0", b"\0")  # the range of all keys
-FRESH_NS_MAX = 3 * SECOND  # how long a watch waits for the replica to reach its revision
-START_AGAIN_NS = 500 * MILLISECOND
-Key = tuple[str, Any]  # (the host that a message came from, the connection)
+ALL_KEYS = (b"\0", b"\0")  # the range of all keys
+CATCH_UP_NS_MAX = 3 * SECOND  # how long a watch waits for the replica to reach its revision
+STARTUP_RETRY_NS = 500 * MILLISECOND
+ConnectionKey = tuple[str, Any]  # (the host that a message came from, the connection)
 
 
 class ApiProcess:
@@ -53,7 +54,7 @@ class ApiProcess:
         self.kernel = kernel
         self.host = host
         self.etcd = etcd
-        self._writes = Gathering(kernel, etcd)
+        self._writes = Gathering(kernel, etcd)  # batches the writes of one instant into one etcd request
         self.submit = self._writes.submit
         self.server: ApiServer | None = None  # None: not ready
         self.is_running = False
@@ -62,14 +63,15 @@ class ApiProcess:
         self._network = network
         self._make_server = make_server
         self._on_serve = on_serve  # gets the network path of a request before each of its steps
-        self.epoch = 0
+        self.epoch = 0  # incremented by each stop; callbacks from an earlier epoch are dropped
         self._replica: Replica
-        self._feed: EtcdWatch | None = None
-        self._watches: dict[Key, dict[int, _Stream]] = {}
-        self._waiting: list[tuple[int, Callable[[], object]]] = []  # callbacks, each with the replica revision that it waits for
-        self._counts: dict[Key, tuple[int, int]] = {}  # messages received and sent
-        self._answers: dict[Key, list[tuple[Any, ...]]] = {}
-        self._flush = Wakeup(kernel, self._send_answers)
+        self._feed: EtcdWatch | None = None  # the etcd watch that updates the replica
+        self._watches: dict[ConnectionKey, dict[int, _WatchStream]] = {}  # every open connection -> its watches by number
+        self._waiters: list[tuple[int, Callable[[], object]]] = []  # callbacks, each with the replica revision that it waits for
+        self._message_counts: dict[ConnectionKey, tuple[int, int]] = {}  # messages received and sent
+        self._outbox: dict[ConnectionKey, list[tuple[Any, ...]]] = {}  # the parts of the next message on each connection
+        self._flush = Wakeup(kernel, self._flush_outbox)
+        # None unless paused. Then it queues (source host, message), or ("", (function, *arguments)) for a callback.
         self._paused: list[tuple[str, tuple[Any, ...]]] | None = None
         network.add_host(host, self.receive)
 
@@ -80,7 +82,7 @@ class ApiProcess:
         if not self.is_running:
             self._network.announce_fault()
             self.is_running = True
-            self._fill()
+            self._load_replica()
 
     def stop(self, power_lost: bool = False) -> None:
         """Stop at once. Connections are reset, unless the host has lost power; clients then notice only by timeout."""
@@ -93,8 +95,11 @@ class ApiProcess:
         if self._feed is not None:
             self._feed.cancel()
             self._feed = None
-        watches, self._watches, self._counts = self._watches, {}, {}
-        self._waiting, self._answers, self._paused = [], {}, None
+        watches, self._watches = self._watches, {}
+        self._message_counts = {}
+        self._waiters = []
+        self._outbox = {}
+        self._paused = None
         self._writes.clear()
         if not power_lost:
             for source, connection in watches:
@@ -108,8 +113,8 @@ class ApiProcess:
 
     def resume(self) -> None:
         """Handle the queued messages and callbacks."""
-        held, self._paused = self._paused or [], None
-        for source, message in held:
+        queued, self._paused = self._paused or [], None
+        for source, message in queued:
             if source:
                 self.receive(source, message)
             else:
@@ -122,58 +127,61 @@ class ApiProcess:
         else:
             function(*arguments)
 
-    def _fill(self) -> None:
+    def _load_replica(self) -> None:
+        """Read all of etcd into a new replica."""
         epoch = self.epoch
 
-        def done(answer: Any, error: Exception | None) -> None:
+        def done(response: Any, error: Exception | None) -> None:
             if epoch == self.epoch:
-                self.enter(self._filled, epoch, answer, error)
+                self.enter(self._on_replica_loaded, epoch, response, error)
 
-        self.etcd.submit(("range", *ALL), done)
+        self.etcd.submit(("range", *ALL_KEYS), done)
 
-    def _filled(self, epoch: int, answer: Any, error: Exception | None) -> None:
+    def _on_replica_loaded(self, epoch: int, response: Any, error: Exception | None) -> None:
+        """Create the replica and the server from the initial read, and start watching etcd. Retry later after an error."""
         if epoch != self.epoch:
             return
         if error is not None:
-            self.kernel.after(START_AGAIN_NS, self._fill_again, epoch)
+            self.kernel.after(STARTUP_RETRY_NS, self._retry_load, epoch)
             return
-        self._replica = Replica(lambda request: self.etcd.submit(request, lambda answer, error: None))
-        if answer.kvs:
-            self._replica.fill(answer.kvs, answer.revision)
-        # A restarted process draws other names and uids than the one before.
+        self._replica = Replica(lambda request: self.etcd.submit(request, lambda response, error: None))
+        if response.kvs:
+            self._replica.fill(response.kvs, response.revision)
+        # The name seeds the random streams, so a restarted process needs a new one to generate new object names and uids.
         server = self._make_server(self._replica, self.host if epoch == 0 else f"{self.host}#{epoch}")
         server.quorum = self
         server.custom_resources.start()
         server.api_services.start()
-        self._feed = self.etcd.watch(*ALL, self._replica.store.revision + 1, self._change_handler(epoch), self._feed_end_handler(epoch))
+        next_revision = self._replica.store.revision + 1
+        self._feed = self.etcd.watch(*ALL_KEYS, next_revision, self._change_handler(epoch), self._feed_end_handler(epoch))
         self._bootstrap(epoch, server, list(bootstrap_requests()))
 
-    def _fill_again(self, epoch: int) -> None:
+    def _retry_load(self, epoch: int) -> None:
         if epoch == self.epoch:
-            self._fill()
+            self._load_replica()
 
-    def _bootstrap(self, epoch: int, server: ApiServer, left: list[Request]) -> None:
+    def _bootstrap(self, epoch: int, server: ApiServer, remaining: list[Request]) -> None:
         """Create the bootstrap objects one after another, ignoring those that exist."""
         if epoch != self.epoch:
             return
-        if not left:
+        if not remaining:
             self.server = server
             return
 
         def done(outcome: Any) -> None:
             if isinstance(outcome, ApiError) and outcome.code >= 500:
-                self.kernel.after(START_AGAIN_NS, self._bootstrap, epoch, server, left)
+                self.kernel.after(STARTUP_RETRY_NS, self._bootstrap, epoch, server, remaining)
             else:
-                self._bootstrap(epoch, server, left[1:])
+                self._bootstrap(epoch, server, remaining[1:])
 
-        server.submit(left[0], done)
+        server.submit(remaining[0], done)
 
     def _change_handler(self, epoch: int) -> Callable[[Any, int], object]:
-        def follow(changes: list[Change], revision: int) -> None:
+        def on_changes(changes: list[Change], revision: int) -> None:
             if epoch == self.epoch:
                 self.enter(self._apply_changes, epoch, changes)
 
-        return follow
+        return on_changes
 
     def _apply_changes(self, epoch: int, changes: list[Change]) -> None:
         if epoch != self.epoch:
@@ -181,29 +189,29 @@ class ApiProcess:
         self._replica.store.follow(changes)
         if self.server is not None and changes:
             self.server.followed()
-        self._wake()
+        self._run_waiters()
 
     def _feed_end_handler(self, epoch: int) -> Callable[[Exception], object]:
-        def ended(error: Exception) -> None:
+        def on_end(error: Exception) -> None:
             if epoch == self.epoch:  # the watch's revision was compacted, so the replica must be listed again
                 self.enter(self._restart)
 
-        return ended
+        return on_end
 
     def _restart(self) -> None:
         self.stop()
         self.start()
 
-    # -- skipping idle time
+    # -- support for fast-forwarding an idle control plane
 
     @property
     def is_idle(self) -> bool:
         """Whether it is serving, and has no waiting request and nothing to send."""
-        return self.server is not None and self._paused is None and not self._waiting and not self._answers
+        return self.server is not None and self._paused is None and not self._waiters and not self._outbox
 
-    def message_counts(self, key: Key) -> tuple[int, int] | None:
+    def message_counts(self, key: ConnectionKey) -> tuple[int, int] | None:
         """How many messages it has received and sent on a connection; None for an unknown one."""
-        return self._counts.get(key)
+        return self._message_counts.get(key)
 
     def suspend_timers(self, written_revision: int) -> None:
         """Stop its periodic requests to etcd. Compaction goes on until it has reached ``written_revision``."""
@@ -231,32 +239,33 @@ class ApiProcess:
             self._close_connection((source, message[1]))
         elif kind == "c":
             key = (source, message[1])
-            how, parts = message[2]
+            phase, parts = message[2]
             if self.server is None:
-                self._network.send(self.host, source, ("refused" if how == "open" else "closed", message[1]))
-            elif how != "open" and key not in self._watches:
+                self._network.send(self.host, source, ("refused" if phase == "open" else "closed", message[1]))
+            elif phase != "open" and key not in self._watches:
                 self._network.send(self.host, source, ("closed", message[1]))
             else:
                 self._watches.setdefault(key, {})
-                received, sent = self._counts.get(key, (0, 0))
-                self._counts[key] = (received + 1, sent)
-                client = key[1][0] if isinstance(key[1], tuple) else source
+                received, sent = self._message_counts.get(key, (0, 0))
+                self._message_counts[key] = (received + 1, sent)
+                connection = message[1]  # the load balancer passes it on as (client host, number)
+                client = connection[0] if isinstance(connection, tuple) else source
                 hops = (client, source, self.host) if client != source else (client, self.host)
                 for part in parts:
                     self._handle(key, part, hops)
 
-    def _handle(self, key: Key, part: tuple[Any, ...], hops: Hops) -> None:
+    def _handle(self, key: ConnectionKey, part: tuple[Any, ...], hops: Hops) -> None:
         if self.server is None:
             return  # an earlier part of this message has stopped the process
         if part[0] == "request":
             number = part[1]
             self.request_count += 1
-            self._submit(part[2], lambda outcome: self.answer(key, ("answer", number, outcome)), hops)
+            self._submit(part[2], lambda outcome: self.respond(key, ("answer", number, outcome)), hops)
         elif part[0] == "watch":
             self._open_watch(key, *part[1:])
-        else:
-            received, sent = self._counts[key]
-            self.answer(key, ("pong", received == part[1], sent + 1))
+        else:  # a ping, with the number of messages that the client has sent
+            received, sent = self._message_counts[key]
+            self.respond(key, ("pong", received == part[1], sent + 1))
 
     def _submit(self, request: Request, done: Callable[[Any], object], hops: Hops = ()) -> None:
         assert self.server is not None
@@ -265,23 +274,23 @@ class ApiProcess:
         else:
             self.server.submit(request, done, hops)
 
-    def answer(self, key: Key, part: tuple[Any, ...]) -> None:
+    def respond(self, key: ConnectionKey, part: tuple[Any, ...]) -> None:
         """Add a part to the next message to a client. Parts that would arrive in the same instant travel together."""
         if key in self._watches:
-            answers, flush = self._answers.get(key), self._flush
-            if answers is None:
-                self._answers[key] = [part]
+            parts, flush = self._outbox.get(key), self._flush
+            if parts is None:
+                self._outbox[key] = [part]
             else:
-                answers.append(part)
+                parts.append(part)
             if not flush.is_set:
                 flush.delay_ns = self._network.linger_ns(self.host, key[0])
                 flush.set()
 
-    def _send_answers(self) -> None:
-        answers, self._answers = self._answers, {}
-        for (source, connection), parts in answers.items():
-            received, sent = self._counts[source, connection]
-            self._counts[source, connection] = (received, sent + 1)
+    def _flush_outbox(self) -> None:
+        outbox, self._outbox = self._outbox, {}
+        for (source, connection), parts in outbox.items():
+            received, sent = self._message_counts[source, connection]
+            self._message_counts[source, connection] = (received, sent + 1)
             self._network.send(self.host, source, ("s", connection, parts))
 
     def _check_health(self, source: str, number: int) -> None:
@@ -289,7 +298,7 @@ class ApiProcess:
             self._network.send(self.host, source, ("healthy", number, False))
             return
 
-        def done(answer: Any, error: Exception | None) -> None:
+        def done(response: Any, error: Exception | None) -> None:
             self._network.send(self.host, source, ("healthy", number, error is None))
 
         self.etcd.submit(("get", b"health"), done)
@@ -301,93 +310,92 @@ class ApiProcess:
         if self._replica.store.revision >= revision:
             function()
         else:
-            self._waiting.append((revision, function))
+            self._waiters.append((revision, function))
 
-    def _wake(self) -> None:
-        if self._waiting:
+    def _run_waiters(self) -> None:
+        if self._waiters:
             revision = self._replica.store.revision
-            ready = [function for wanted, function in self._waiting if wanted <= revision]
-            self._waiting = [(wanted, function) for wanted, function in self._waiting if wanted > revision]
+            ready = [function for wanted, function in self._waiters if wanted <= revision]
+            self._waiters = [(wanted, function) for wanted, function in self._waiters if wanted > revision]
             for function in ready:
                 function()
 
     def when_fresh(self, function: Callable[[Exception | None], object]) -> None:
-        """Call ``function(None)`` once the replica has every write that etcd has acknowledged by now, or ``function(error)`` without a
-        quorum.
-        """
+        """Call ``function(None)`` once the replica has every write acknowledged by now, or ``function(error)`` if etcd fails."""
         epoch = self.epoch
 
-        def done(answer: Any, error: Exception | None) -> None:
+        def done(response: Any, error: Exception | None) -> None:
             if epoch == self.epoch:
-                self.enter(known, answer, error)
+                self.enter(on_revision, response, error)
 
-        def known(answer: Any, error: Exception | None) -> None:
+        def on_revision(response: Any, error: Exception | None) -> None:
             if error is not None:
                 function(error)
             else:
-                self.when_at(answer.revision, lambda: function(None))
+                self.when_at(response.revision, lambda: function(None))
 
         self.etcd.submit(("range", b"\0", None, 0, 1), done)
 
     # -- watches
 
-    def _open_watch(self, key: Key, number: int, resource: str, selection: dict[str, str], revision: int | None) -> None:
-        known = self._watches[key].pop(number, None)
-        if known is not None:
-            known.watch.cancel()
+    def _open_watch(self, key: ConnectionKey, number: int, resource: str, selection: dict[str, str], revision: int | None) -> None:
+        previous = self._watches[key].pop(number, None)
+        if previous is not None:
+            previous.watch.cancel()
         if revision is None:
             self._list(key, number, resource, selection)
             return
         server = self.server
-        waited = [False]
+        is_resolved = [False]  # a one-element cell, set by whichever comes first: the replica catching up or the timeout
 
-        def go() -> None:
-            waited[0] = True
+        def start_watch() -> None:
+            is_resolved[0] = True
             if key in self._watches and self.server is server:
                 self._watch(key, number, resource, selection, revision)
 
-        self.when_at(revision, go)
-        if not waited[0]:
-            self.kernel.after(FRESH_NS_MAX, self._fail_if_still_ahead, key, number, waited)
+        self.when_at(revision, start_watch)
+        if not is_resolved[0]:
+            self.kernel.after(CATCH_UP_NS_MAX, self._fail_if_still_ahead, key, number, is_resolved)
 
-    def _fail_if_still_ahead(self, key: Key, number: int, waited: list[bool]) -> None:
-        if not waited[0]:
-            waited[0] = True
-            self.answer(key, ("watch_failed", number, ApiError(504, "Timeout", "Too large resource version")))
+    def _fail_if_still_ahead(self, key: ConnectionKey, number: int, is_resolved: list[bool]) -> None:
+        if not is_resolved[0]:
+            is_resolved[0] = True
+            self.respond(key, ("watch_failed", number, ApiError(504, "Timeout", "Too large resource version")))
 
-    def _list(self, key: Key, number: int, resource: str, selection: dict[str, str]) -> None:
+    def _list(self, key: ConnectionKey, number: int, resource: str, selection: dict[str, str]) -> None:
+        """Send the client a list, and then watch from the list's revision."""
         options = {"labelSelector": selection["label_selector"], "fieldSelector": selection["field_selector"]}
         request = Request("list", resource, selection["namespace"], options={name: text for name, text in options.items() if text})
 
-        def listed(outcome: Any) -> None:
+        def on_listed(outcome: Any) -> None:
             if key not in self._watches:
                 return
             if isinstance(outcome, ApiError):
-                self.answer(key, ("watch_failed", number, outcome))
+                self.respond(key, ("watch_failed", number, outcome))
                 return
             revision = int(outcome["metadata"]["resourceVersion"])
-            self.answer(key, ("list", number, outcome["items"], revision))
+            self.respond(key, ("list", number, outcome["items"], revision))
             self._watch(key, number, resource, selection, revision)
 
-        self._submit(request, listed)
+        self._submit(request, on_listed)
 
-    def _watch(self, key: Key, number: int, resource: str, selection: dict[str, str], revision: int) -> None:
+    def _watch(self, key: ConnectionKey, number: int, resource: str, selection: dict[str, str], revision: int) -> None:
         server = self.server
         if server is None:
             return
-        stream = _Stream(self, key, number)
+        stream = _WatchStream(self, key, number)
         try:
             stream.watch = server.watch(resource, revision=revision, on_ready=stream.ready, **selection)
         except ApiError as error:
-            self.answer(key, ("watch_failed", number, error))
+            self.respond(key, ("watch_failed", number, error))
             return
         self._watches[key][number] = stream
 
-    def _close_connection(self, key: Key) -> None:
+    def _close_connection(self, key: ConnectionKey) -> None:
         for stream in self._watches.pop(key, {}).values():
             stream.watch.cancel()
-        self._counts.pop(key, None)
-        self._answers.pop(key, None)
+        self._message_counts.pop(key, None)
+        self._outbox.pop(key, None)
 
     @property
     def revision(self) -> int:
@@ -399,12 +407,12 @@ class ApiProcess:
         self._on_serve(hops)
 
 
-class _Stream:
+class _WatchStream:
     """An open watch of a client. The events of one instant are sent as one part."""
 
     __slots__ = ("count", "key", "number", "process", "wakeup", "watch")
 
-    def __init__(self, process: ApiProcess, key: Key, number: int) -> None:
+    def __init__(self, process: ApiProcess, key: ConnectionKey, number: int) -> None:
         self.process = process
         self.key = key
         self.number = number
@@ -425,7 +433,7 @@ class _Stream:
             events = self.watch.take()
         except ApiError as error:
             del process._watches[self.key][self.number]
-            process.answer(self.key, ("watch_failed", self.number, error))
+            process.respond(self.key, ("watch_failed", self.number, error))
             return
         self.count += 1
-        process.answer(self.key, ("events", self.number, self.count, events, events[-1].revision if events else 0))
+        process.respond(self.key, ("events", self.number, self.count, events, events[-1].revision if events else 0))

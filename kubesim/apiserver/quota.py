@@ -43,7 +43,7 @@ def usage_of(resource: str, obj: Object, now_ns: int) -> Usage:
     """An object's usage, by the resource names that a quota can limit."""
     usage: Usage = {count_name(resource): "1"}
     if resource == "pods":
-        if _is_counted(obj, now_ns):
+        if _uses_quota(obj, now_ns):
             usage |= _pod_usage(obj)
     elif resource in PLAIN_COUNTS:
         usage[resource] = "1"
@@ -56,7 +56,7 @@ def usage_of(resource: str, obj: Object, now_ns: int) -> Usage:
     return usage
 
 
-def _is_counted(pod: Object, now_ns: int) -> bool:
+def _uses_quota(pod: Object, now_ns: int) -> bool:
     """Whether a Pod uses quota: it has not finished, and is not past its deletion grace period."""
     end_ns = counted_until_ns(pod)
     return (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed") and (end_ns is None or now_ns <= end_ns)
@@ -84,10 +84,10 @@ def _pod_usage(pod: Object) -> Usage:
     return usage
 
 
-def _format_of(spec: Object, which: str, name: str) -> str:
+def _format_of(spec: Object, section: str, name: str) -> str:
     """The quantity format (binary or decimal) of the first container that specifies this resource."""
     for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
-        requested = ((container.get("resources") or {}).get(which) or {}).get(name)
+        requested = ((container.get("resources") or {}).get(section) or {}).get(name)
         if requested is not None:
             return quantity.parse(quantity.as_text(requested)).format
     return quantity.DECIMAL
@@ -144,8 +144,8 @@ def _in_scope(spec: Object, scope: str, operator: str, values: Iterable[str]) ->
         return (resources.qos_class(spec) == resources.BEST_EFFORT) == (scope == "BestEffort")
     if scope == "PriorityClass":
         name = spec.get("priorityClassName") or ""
-        answers = {"In": name in values, "NotIn": name not in values, "Exists": bool(name), "DoesNotExist": not name}
-        return answers[operator]
+        results = {"In": name in values, "NotIn": name not in values, "Exists": bool(name), "DoesNotExist": not name}
+        return results[operator]
     if scope == "CrossNamespacePodAffinity":
         return any(term.get("namespaces") or term.get("namespaceSelector") is not None for term in _affinity_terms(spec))
     return False
@@ -163,8 +163,9 @@ def is_charged_update(resource: Resource, subresource: str, obj: Object, old: Ob
     """Whether an update can change quota usage. For a Pod, that is a resize, or setting or clearing activeDeadlineSeconds."""
     if resource.name != "pods":
         return resource.name in CHARGED_UPDATES and not subresource
-    deadlines = [pod["spec"].get("activeDeadlineSeconds") is None for pod in (obj, old)]
-    return subresource == "resize" or (not subresource and deadlines[0] != deadlines[1])
+    has_deadline = obj["spec"].get("activeDeadlineSeconds") is not None
+    had_deadline = old["spec"].get("activeDeadlineSeconds") is not None
+    return subresource == "resize" or (not subresource and has_deadline != had_deadline)
 
 
 def charge(storage: Storage, resource: Resource, request: Request, obj: Object, old: Object | None = None) -> Generator[Any, Any, None]:
@@ -173,18 +174,18 @@ def charge(storage: Storage, resource: Resource, request: Request, obj: Object, 
     for _ in range(CHARGE_TRIES_MAX):
         page = yield ("range", *quotas.range(request.namespace), 0, 0)
         charges = []
-        for found in page.kvs:
-            used = _new_usage(resource, obj, old, found.value, storage.kernel.now_ns)
+        for record in page.kvs:
+            used = _new_usage(resource, obj, old, record.value, storage.kernel.now_ns)
             if used is not None:
-                charges.append((found, used))
+                charges.append((record, used))
         if not charges or request.options.get("dryRun"):
             return
-        for found, used in charges:
-            quota = found.value
+        for record, used in charges:
+            quota = record.value
             status = {**quota["status"], "used": {**(quota["status"].get("used") or {}), **used}}
-            fresh = {**quota, "metadata": {**quota["metadata"], "resourceVersion": ""}, "status": status}
-            write = Request("update", RESOURCE, request.namespace, quota["metadata"]["name"], fresh, "status", user="system:apiserver")
-            if not (yield from storage.put(write, quotas, found.key, fresh, found.mod_revision)):
+            updated = {**quota, "metadata": {**quota["metadata"], "resourceVersion": ""}, "status": status}
+            write = Request("update", RESOURCE, request.namespace, quota["metadata"]["name"], updated, "status", user="system:apiserver")
+            if not (yield from storage.put(write, quotas, record.key, updated, record.mod_revision)):
                 break
         else:
             return
@@ -206,7 +207,7 @@ def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Objec
     name = quota["metadata"]["name"]
     if not covers(quota, resource.name, obj):
         return None
-    limits = (quota.get("status") or {}).get("hard") or {}
+    limits = (quota.get("status") or {}).get("hard") or {}  # ``spec.hard`` as far as the quota controller has processed it
     hard = {**(quota["spec"].get("hard") or {})}
     requested = {key: amount for key, amount in _usage_delta(resource, obj, old, now_ns).items() if key in hard}
     requested = {key: amount for key, amount in requested.items() if quantity.compare(amount, "0")}
@@ -216,33 +217,33 @@ def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Objec
         return None
     unknown = sorted(key for key in requested if key not in limits)
     if unknown:
-        raise _refused(resource, obj, f"status unknown for quota: {name}, resources: {','.join(unknown)}")
+        raise _forbidden_error(resource, obj, f"status unknown for quota: {name}, resources: {','.join(unknown)}")
     used = (quota["status"].get("used")) or {}
     new = {key: quantity.add(used.get(key, "0"), amount) for key, amount in requested.items()}
     growing = [key for key in new if quantity.compare(requested[key], "0") > 0]
-    over = sorted(key for key in growing if quantity.compare(new[key], limits[key]) > 0)
-    if over:
-        texts = [",".join(f"{key}={values.get(key, '0')}" for key in over) for values in (requested, used, limits)]
-        raise _refused(resource, obj, f"exceeded quota: {name}, requested: {texts[0]}, used: {texts[1]}, limited: {texts[2]}")
+    exceeded = sorted(key for key in growing if quantity.compare(new[key], limits[key]) > 0)
+    if exceeded:
+        texts = [",".join(f"{key}={values.get(key, '0')}" for key in exceeded) for values in (requested, used, limits)]
+        raise _forbidden_error(resource, obj, f"exceeded quota: {name}, requested: {texts[0]}, used: {texts[1]}, limited: {texts[2]}")
     return new
 
 
 def _check_specified(resource: Resource, pod: Object, name: str, hard: Mapping[str, Any]) -> None:
     """Raise 403 unless every container, or the Pod as a whole, specifies each compute resource that the quota limits."""
-    whole = pod["spec"].get("resources") or {}
-    if any(resources.is_pod_level(key) for which in ("requests", "limits") for key in whole.get(which) or ()):
+    pod_level = pod["spec"].get("resources") or {}
+    if any(resources.is_pod_level(key) for section in ("requests", "limits") for key in pod_level.get(section) or ()):
         return
     missing: dict[str, list[str]] = {}
     for container in (*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())):
         requested = container.get("resources") or {}
         for key in REQUIRED & hard.keys():
-            which, _, plain = key.rpartition(".")
-            if plain not in (requested.get(which or "requests") or {}):
+            section, _, resource_name = key.rpartition(".")
+            if resource_name not in (requested.get(section or "requests") or {}):
                 missing.setdefault(key, []).append(container["name"])
     if missing:
         texts = [f"{key} for: {','.join(sorted(containers))}" for key, containers in sorted(missing.items())]
-        raise _refused(resource, pod, f"failed quota: {name}: must specify {'; '.join(texts)}")
+        raise _forbidden_error(resource, pod, f"failed quota: {name}: must specify {'; '.join(texts)}")
 
 
-def _refused(resource: Resource, obj: Object, why: str) -> ApiError:
+def _forbidden_error(resource: Resource, obj: Object, why: str) -> ApiError:
     return forbidden(resource.name, obj["metadata"].get("name") or "Unknown", why)

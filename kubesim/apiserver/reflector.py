@@ -18,8 +18,8 @@ class Loopback(Protocol):
 
     kernel: Kernel
     storage: Storage
-    outside: Outside
-    audit: list[Any]
+    outside: Outside  # calls webhooks and aggregated APIs
+    audit: list[Any]  # the functions that are called after every write
 
     def submit(self, request: Request, done: Callable[[Any], object]) -> None:
         """Execute a request; ``done`` gets the response or the ApiError."""
@@ -31,17 +31,17 @@ class Loopback(Protocol):
 class Reflector:
     """Caches the objects of a resource by ``namespace/name``, or by ``name``.
 
-    ``taken(obj)`` is called after an add or update, and ``gone(obj)`` after a delete.
+    The callback ``on_update(obj)`` is called after an object was added or updated, and ``on_delete(obj)`` after one was deleted.
     """
 
     def __init__(
-        self, server: Loopback, resource: str, taken: Callable[[Object], object], gone: Callable[[Object], object]
+        self, server: Loopback, resource: str, on_update: Callable[[Object], object], on_delete: Callable[[Object], object]
     ) -> None:
         self.objects: dict[str, Object] = {}
         self._server = server
         self._resource = resource
-        self._taken = taken
-        self._gone = gone
+        self._on_update = on_update
+        self._on_delete = on_delete
         self._watch: Watch
 
     def start(self) -> None:
@@ -51,8 +51,8 @@ class Reflector:
 
     def _list(self) -> None:
         items, _, self._watch = self._server.watch_list(self._resource, on_ready=self._on_ready)
-        listed = {key_of(item) for item in items}
-        for obj in [obj for key, obj in self.objects.items() if key not in listed]:
+        current_keys = {key_of(item) for item in items}
+        for obj in [obj for key, obj in self.objects.items() if key not in current_keys]:
             self._remove(obj)
         for item in items:
             self._store(item)
@@ -74,11 +74,11 @@ class Reflector:
 
     def _store(self, obj: Object) -> None:
         self.objects[key_of(obj)] = obj
-        self._taken(obj)
+        self._on_update(obj)
 
     def _remove(self, obj: Object) -> None:
         if self.objects.pop(key_of(obj), None) is not None:
-            self._gone(obj)
+            self._on_delete(obj)
 
 
 Follower = Reflector  # the name in 0.1.0

@@ -47,9 +47,9 @@ RETURNS_DELETED = frozenset({  # a delete returns the object; for other resource
     "volumeattributesclasses.storage.k8s.io",
 })  # fmt: skip
 ORPHANS_BY_DEFAULT = frozenset({"jobs.batch", "replicationcontrollers"})  # DefaultGarbageCollectionPolicy of their strategies
-NOT_COLLECTED = frozenset({"events"})  # no propagation policy at all
-NO_COLLECTION = frozenset({"namespaces"})  # no deletecollection
-POLICY = frozenset({  # admission reads these, so a change invalidates its cache
+NO_PROPAGATION = frozenset({"events"})  # a delete ignores the propagation policy
+NO_DELETECOLLECTION = frozenset({"namespaces"})  # these do not support the verb deletecollection
+READ_BY_PLUGINS = frozenset({  # admission reads these, so a change invalidates its cache
     "limitranges",
     "namespaces",
     "priorityclasses.scheduling.k8s.io",
@@ -57,8 +57,8 @@ POLICY = frozenset({  # admission reads these, so a change invalidates its cache
     "serviceaccounts",
     "storageclasses.storage.k8s.io",
 })  # fmt: skip
-EVENTS = "events"  # the trace records each in full; see ``Cluster.digest``
-CONFIGURED = frozenset(  # the resources that configure dynamic admission
+EVENTS = "events"  # the resource of core/v1 Events, which the simulation's trace records in full; see ``Cluster.digest``
+ADMISSION_CONFIG = frozenset(  # the resources that configure dynamic admission
     f"{name}.admissionregistration.k8s.io"
     for name in (
         "mutatingadmissionpolicies", "mutatingadmissionpolicybindings", "mutatingwebhookconfigurations", "validatingadmissionpolicies",
@@ -74,7 +74,7 @@ class Resource(StorageDescriptor):
 
     def __init__(self, kind: Kind, prefix: str) -> None:
         name = kind.resource
-        is_policy = name in POLICY or name in CONFIGURED or name == "resourcequotas"
+        is_policy = name in READ_BY_PLUGINS or name in ADMISSION_CONFIG or name == "resourcequotas"
         super().__init__(name, prefix, kind.namespaced, is_policy, name == EVENTS)
         self.kind = kind
         self.api_version = kind.api_version
@@ -102,10 +102,10 @@ def _range_of(prefix: str) -> tuple[bytes, bytes]:
 def _resources_of(kinds: Iterable[Kind]) -> tuple[dict[str, Resource], dict[tuple[str, str], Resource], dict[str, Resource]]:
     """The resources by name and by type, and the built-in ones by name."""
     by_name: dict[str, Resource] = {}
-    taken: set[str] = set()
+    used_prefixes: set[str] = set()
     for kind in kinds:
-        prefix = PREFIXES.get(kind.resource) or (kind.plural if kind.plural not in taken else f"{kind.group}/{kind.plural}")
-        taken.add(prefix)
+        prefix = PREFIXES.get(kind.resource) or (kind.plural if kind.plural not in used_prefixes else f"{kind.group}/{kind.plural}")
+        used_prefixes.add(prefix)
         if kind.resource in by_name:
             raise ValueError(f"kinds: {kind.resource}: expected each resource once")
         by_name[kind.resource] = Resource(kind, f"{ROOT}{prefix}/")
@@ -117,7 +117,7 @@ _shared_resources = IdentityMemo(_resources_of, KIND_SETS_MAX)  # servers with t
 
 
 class Registry:
-    """The resources by name and by (apiVersion, kind). ``elsewhere`` are those of aggregated APIs, which are not stored here."""
+    """The served resources by name and by (apiVersion, kind). ``elsewhere`` has those of aggregated APIs, not stored here."""
 
     def __init__(self, kinds: Iterable[Kind]) -> None:
         self.elsewhere: dict[str, Resource] = {}

@@ -1,6 +1,7 @@
-"""An apiserver's copy of etcd, updated from a watch. Its reads, admission plugins and watch cache use it, and it can lag.
+"""An apiserver's local copy of a remote etcd cluster. It is updated from a watch, so it can lag.
 
-It has the read interface of a local etcd, so ``ApiServer`` works with either. Writes go to the quorum.
+Reads, admission plugins and the watch cache use it. It has the read interface of an in-process etcd, so ``ApiServer`` works with either.
+Writes bypass it and go to the etcd cluster.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,11 +14,11 @@ from kubesim.etcd.state import State
 
 
 class Replica:
-    """The copy. ``pass_on(request)`` sends a compaction on to etcd."""
+    """A read-only copy of etcd's keys and history. ``forward(request)`` is called to forward a compaction to etcd."""
 
-    def __init__(self, pass_on: Callable[[Request], object]) -> None:
+    def __init__(self, forward: Callable[[Request], object]) -> None:
         self.state = State()
-        self._pass_on = pass_on
+        self._forward = forward
 
     @property
     def store(self) -> RevisionStore:
@@ -35,5 +36,5 @@ class Replica:
         if request[0] != "compact":
             raise ValueError(f"{request[0]!r} must go to etcd; a replica serves only {', '.join(sorted(READS))}")
         execute(self.state, 0, request)
-        self._pass_on(request)
+        self._forward(request)
         return None

@@ -20,7 +20,7 @@ dryRun                True
 fieldManager          str, writes: the field manager; ``defaultManager`` (the user agent's name) when it is empty
 force                 True, apply: take fields over from other managers
 fieldValidation       "Strict", "Warn" or "Ignore": what patch does about unknown and duplicate fields
-decoded               the object of a write with its empty lists and maps, as Go shows it in error messages
+decoded               the body of a write before empty lists and maps were dropped; used to word errors as Go does
 duplicates            the duplicate fields that were found while parsing a patch
 warnings              a list; the server appends the warnings of this request
 userInfo              {"username", "uid", "groups", "extra"} of the authenticated user

@@ -1,6 +1,7 @@
-"""The in-process apiserver: storage, the write pipeline, handlers and watches, put together.
+"""``ApiServer``, the simulated kube-apiserver. It connects storage, the write pipeline, the request handlers and the watch cache.
 
-Objects are plain dicts that are shared with the store and read-only once sent or stored; ``debug=True`` freezes them to catch writers.
+It has no HTTP layer: clients pass ``Request`` objects to ``call`` or ``submit``. Objects are plain dicts that are shared with the store,
+and must not be modified once they are sent or stored. ``debug=True`` freezes them to catch code that does.
 
 Upstream: apiserver/pkg/server and pkg/controlplane.
 """
@@ -39,7 +40,10 @@ Audit = Callable[[int, Request, Object, int], object]  # (time_ns, request, obj,
 
 
 class ApiServer(Driver):
-    """One apiserver over an etcd (or over a member of one)."""
+    """One apiserver. ``etcd`` is an etcd in the same process, or the ``Replica`` of a remote one.
+
+    ``profile`` lists the enabled admission plugins, and ``track_fields`` turns on ``managedFields`` for all objects.
+    """
 
     def __init__(
         self,
@@ -71,8 +75,10 @@ class ApiServer(Driver):
         self._service_cidr = service_cidr
         api = self.pipeline = Pipeline(storage, choose_plugins(profile), self.custom_resources.versions_of, service_cidr, track_fields)
         self.admission, self.dynamic, self.fields, self.event_leases = api.admission, api.dynamic, api.fields, api.event_leases
-        api.dynamic.skips = lambda question: is_skipped(self.outside, storage, question)
-        prefix, leases = self.registry.resource(EVENTS).prefix, etcd.leases if isinstance(etcd, LocalEtcd) else None
+        api.dynamic.skips = lambda webhook_call: is_skipped(self.outside, storage, webhook_call)
+        # The sink is the fast path that stores Events without the write pipeline.
+        prefix = self.registry.resource(EVENTS).prefix
+        leases = etcd.leases if isinstance(etcd, LocalEtcd) else None
         self._sink = ServerSink(prefix, log, self.store, self.uid_stream, api.event_leases, leases, api.admit_events_like)
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
         self._handlers = handlers(api, self._sink)
@@ -93,16 +99,16 @@ class ApiServer(Driver):
     # -- requests --
 
     def handle(self, request: Request) -> Generator[Any, Any, Any]:
-        """Return the generator of a request's verb: it yields etcd requests, returns the answer, raises ApiError."""
+        """Return the handler of a request: a generator that yields etcd requests, and returns the response or raises ApiError."""
         resource = self.registry.by_name.get(request.resource)
         subresource = request.subresource
         verb = self._handlers.get((request.verb, subresource))
         if resource is None:
             return aggregated(self.api_services, request)
         if subresource and subresource not in resource.kind.subresources:
-            return _refuse(no_such_resource())
+            return _failing_handler(no_such_resource())
         if verb is None:
-            return _refuse(no_such_method())
+            return _failing_handler(no_such_method())
         return verb(self.pipeline, resource, request)
 
     def get(self, resource: str, namespace: str, name: str) -> Object:
@@ -139,14 +145,18 @@ class ApiServer(Driver):
         if found is not None and not (namespace or label_selector or field_selector or resource in STANDING):
             return self.peek_all(resource), self.store.revision, self.watch_cache.watch(found, "", "", "", None, on_ready)
         options = {"labelSelector": label_selector, "fieldSelector": field_selector}
-        listed = self.call(Request("list", resource, namespace, options={key: text for key, text in options.items() if text}))
+        response = self.call(Request("list", resource, namespace, options={key: text for key, text in options.items() if text}))
         watch = self.watch(
             resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector, on_ready=on_ready
         )
-        return listed["items"], int(listed["metadata"]["resourceVersion"]), watch
+        return response["items"], int(response["metadata"]["resourceVersion"]), watch
 
     def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
-        """Defer the watches of the empty built-in resources, and return those. ``on_needed(resource)`` is called at the first object."""
+        """Postpone watching those of ``resources`` that are built in and have no objects yet, and return their names.
+
+        ``on_needed(resource)`` is called when the first object or another watch appears. The caller then opens its watch with
+        ``watch_deferred``.
+        """
         return self.watch_cache.defer(filter(None, map(self.registry.built_in.get, resources)), on_needed)
 
     def watch_deferred(self, resource: str, on_ready: OnReady) -> Watch:
@@ -175,6 +185,7 @@ class ApiServer(Driver):
                     raise
 
 
-def _refuse(error: ApiError) -> Generator[Any, Any, Any]:
+def _failing_handler(error: ApiError) -> Generator[Any, Any, Any]:
+    """Return a request handler that fails with ``error`` when it is started."""
     raise error
-    yield
+    yield  # makes this function a generator

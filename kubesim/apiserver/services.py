@@ -11,7 +11,7 @@ from typing import Any
 from kubesim._core.kernel.random import Stream
 from kubesim.api import field
 from kubesim.api.errors import FieldError, invalid
-from kubesim.apiserver.allocators import SERVICE_CIDR, AddressAllocator, PortAllocator, Taken
+from kubesim.apiserver.allocators import SERVICE_CIDR, AddressAllocator, AllocationError, PortAllocator
 from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
 
@@ -42,7 +42,7 @@ class ServiceExtension:
         """Release what only the old Service used."""
         yield from self._release(old, service)
 
-    def failed(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
+    def after_failure(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
         """Release what was allocated for a write that has failed."""
         yield from self._release(service, old)
 
@@ -50,34 +50,35 @@ class ServiceExtension:
         """Release the cluster IP and all node ports."""
         yield from self._release(service, None)
 
-    def _release(self, held: Object, kept: Object | None) -> Generator[Any, Any, None]:
-        stays = _addresses_of(kept) if kept else ()
-        for address in _addresses_of(held):
-            if address not in stays:
+    def _release(self, service: Object, survivor: Object | None) -> Generator[Any, Any, None]:
+        """Release the cluster IPs and node ports that ``service`` uses and ``survivor`` does not."""
+        kept_addresses = _addresses_of(survivor) if survivor else ()
+        for address in _addresses_of(service):
+            if address not in kept_addresses:
                 yield from self._addresses.release(address)
-        ports = _held_ports_of(kept) if kept else []
-        yield from self._ports.release(port for port in _held_ports_of(held) if port not in ports)
+        kept_ports = _allocated_ports_of(survivor) if survivor else []
+        yield from self._ports.release(port for port in _allocated_ports_of(service) if port not in kept_ports)
 
     def _allocate(self, storage: Storage, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, Object]:
         spec = service["spec"]
         if spec.get("type") == "ExternalName":
             return service
         spec = yield from self._with_address(storage, service, {**spec}, old, dry_run)
-        complete = {**service, "spec": spec}
+        allocated = {**service, "spec": spec}
         try:
             if spec.get("type") in WITH_NODE_PORTS and not (
                 spec["type"] == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is False
             ):
-                spec["ports"] = yield from self._with_node_ports(complete, old, dry_run)
+                spec["ports"] = yield from self._with_node_ports(allocated, old, dry_run)
             if _needs_health_check_port(spec):
-                spec["healthCheckNodePort"] = yield from self._health_check_port(complete, old, dry_run)
-        except Taken as reason:
+                spec["healthCheckNodePort"] = yield from self._health_check_port(allocated, old, dry_run)
+        except AllocationError as reason:
             if not dry_run:
-                yield from self._release_address(complete, old)
+                yield from self._release_address(allocated, old)
             port, _, why = str(reason).partition(":")
             index = next((i for i, entry in enumerate(spec["ports"]) if entry.get("nodePort") == int(port)), 0)
-            raise _refused(service, [field.invalid(f"spec.ports[{index}].nodePort", int(port), why)]) from None
-        return complete
+            raise _invalid_error(service, [field.invalid(f"spec.ports[{index}].nodePort", int(port), why)]) from None
+        return allocated
 
     def _release_address(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
         kept = _addresses_of(old) if old else ()
@@ -89,50 +90,51 @@ class ServiceExtension:
         self, storage: Storage, service: Object, spec: Object, old: Object | None, dry_run: bool
     ) -> Generator[Any, Any, Object]:
         _set_families(service, spec)
-        wanted = spec.get("clusterIP") or (spec.get("clusterIPs") or [""])[0]
-        held = _addresses_of(old) if old else ()
-        if wanted != HEADLESS and wanted not in held:
+        requested = spec.get("clusterIP") or (spec.get("clusterIPs") or [""])[0]
+        previous = _addresses_of(old) if old else ()
+        if requested != HEADLESS and requested not in previous:
             try:
-                wanted = yield from self._take(storage, service, wanted, dry_run)
-            except Taken as reason:
-                why = f"failed to allocate IP {wanted}: {reason}" if wanted else f"failed to allocate a serviceIP: {reason}"
-                raise _refused(service, [field.invalid("spec.clusterIPs", [wanted] if wanted else [], why)]) from None
-        spec["clusterIP"], spec["clusterIPs"] = wanted, [wanted]
+                requested = yield from self._allocate_address(storage, service, requested, dry_run)
+            except AllocationError as reason:
+                why = f"failed to allocate IP {requested}: {reason}" if requested else f"failed to allocate a serviceIP: {reason}"
+                raise _invalid_error(service, [field.invalid("spec.clusterIPs", [requested] if requested else [], why)]) from None
+        spec["clusterIP"], spec["clusterIPs"] = requested, [requested]
         return spec
 
-    def _take(self, storage: Storage, service: Object, wanted: str, dry_run: bool) -> Generator[Any, Any, str]:
-        address = wanted or (yield from self._addresses.draw())
+    def _allocate_address(self, storage: Storage, service: Object, requested: str, dry_run: bool) -> Generator[Any, Any, str]:
+        address = requested or (yield from self._addresses.find_free())
         if not dry_run:
-            yield from self._addresses.take(address, _address_object(storage, service, address))
+            yield from self._addresses.allocate(address, _address_object(storage, service, address))
         return address
 
     def _with_node_ports(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, list[Object]]:
         ports: list[Object] = service["spec"]["ports"]
-        held = _node_ports_of(old) if old else []
-        wanted = list(dict.fromkeys(entry["nodePort"] for entry in ports if entry.get("nodePort") and entry["nodePort"] not in held))
+        previous = _node_ports_of(old) if old else []
+        requested = list(dict.fromkeys(entry["nodePort"] for entry in ports if entry.get("nodePort") and entry["nodePort"] not in previous))
         missing = sum(not entry.get("nodePort") for entry in ports)
         metadata = service["metadata"]
-        drawn = iter((yield from self._ports.take(wanted, missing, f"{metadata['namespace']}/{metadata['name']}", dry_run)))
-        return [entry if entry.get("nodePort") else {**entry, "nodePort": next(drawn)} for entry in ports]
+        owner = f"{metadata['namespace']}/{metadata['name']}"
+        new_ports = iter((yield from self._ports.allocate(requested, missing, owner, dry_run)))
+        return [entry if entry.get("nodePort") else {**entry, "nodePort": next(new_ports)} for entry in ports]
 
 
     def _health_check_port(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, int]:
         """The healthCheckNodePort: the previous one, the requested one, or a newly allocated one."""
-        wanted: int = service["spec"].get("healthCheckNodePort") or 0
+        requested: int = service["spec"].get("healthCheckNodePort") or 0
         before: int = old["spec"].get("healthCheckNodePort", 0) if old and _needs_health_check_port(old["spec"]) else 0
-        if before and wanted in (0, before):
+        if before and requested in (0, before):
             return before
         metadata = service["metadata"]
         name = f"{metadata['namespace']}/{metadata['name']}"
-        drawn = yield from self._ports.take([wanted] if wanted else [], int(not wanted), name, dry_run)
-        return wanted or drawn[0]
+        new_ports = yield from self._ports.allocate([requested] if requested else [], int(not requested), name, dry_run)
+        return requested or new_ports[0]
 
 
 def _needs_health_check_port(spec: Object) -> bool:
     return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
 
 
-def _held_ports_of(service: Object) -> list[int]:
+def _allocated_ports_of(service: Object) -> list[int]:
     """The node ports of a Service, including its healthCheckNodePort."""
     check_port = service["spec"].get("healthCheckNodePort")
     return _node_ports_of(service) + ([check_port] if check_port and _needs_health_check_port(service["spec"]) else [])
@@ -169,7 +171,10 @@ def _drop_if_same(spec: Object, before: Object, key: str) -> None:
 
 
 def keep_allocated(service: Object, old: Object) -> Object:
-    """See ``ServiceExtension.prepare_update``. Upstream: patchAllocatedValues in pkg/registry/core/service/strategy.go."""
+    """Return the Service with the old cluster IP, IP families and node ports where the update leaves them out.
+
+    Upstream: patchAllocatedValues in pkg/registry/core/service/strategy.go.
+    """
     spec, before = service["spec"], old["spec"]
     changes: Object = {}
     if "ExternalName" not in (spec.get("type"), before.get("type")):
@@ -203,10 +208,10 @@ def _set_families(service: Object, spec: Object) -> None:
         return
     if spec.get("ipFamilyPolicy") == "RequireDualStack":
         why = "this cluster is not configured for dual-stack services"
-        raise _refused(service, [field.invalid("spec.ipFamilyPolicy", "RequireDualStack", why)])
+        raise _invalid_error(service, [field.invalid("spec.ipFamilyPolicy", "RequireDualStack", why)])
     for index, family in enumerate(spec.get("ipFamilies") or ()):
         if family != "IPv4":
-            raise _refused(service, [field.invalid(f"spec.ipFamilies[{index}]", family, "not configured on this cluster")])
+            raise _invalid_error(service, [field.invalid(f"spec.ipFamilies[{index}]", family, "not configured on this cluster")])
     spec.setdefault("ipFamilies", ["IPv4"])
     spec.setdefault("ipFamilyPolicy", "SingleStack")
 
@@ -219,7 +224,7 @@ def _node_ports_of(service: Object) -> list[int]:
     return [entry["nodePort"] for entry in service["spec"].get("ports") or () if entry.get("nodePort")]
 
 
-def _refused(service: Object, errors: list[FieldError]) -> Exception:
+def _invalid_error(service: Object, errors: list[FieldError]) -> Exception:
     return invalid("Service", service["metadata"]["name"], errors)
 
 

@@ -1,7 +1,7 @@
 """Lazily renewed Leases, which spare an idle cluster a write for each heartbeat.
 
 A Lease with the annotation ``kubesim.dev/standing-renewal: <period>`` counts as renewed every period since its ``renewTime``. When it is
-read through the apiserver, the last renewal that was due is written first. ``client/link.py:StandingLease`` is the holder's side.
+read through the apiserver, the last renewal that was due is written first. The holder sets the annotation; see ``client/link.py``.
 """
 
 from collections.abc import Generator
@@ -32,12 +32,13 @@ def renewed(lease: Object, now_ns: int) -> Object:
     return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(due_ns)}}
 
 
-def renew(storage: Storage, resource: Resource, found: Any) -> Generator[Any, Any, Object]:
+def renew(storage: Storage, resource: Resource, record: Any) -> Generator[Any, Any, Object]:
     """Return the Lease of an etcd record, after writing the renewal that is due, if any."""
-    old = stamped(found)
+    old = stamped(record)
     lease = renewed(old, storage.kernel.now_ns)
     if lease is old:
         return old
     request = update(resource.name, lease)
     request.user = lease["spec"].get("holderIdentity") or ""
-    return (yield from storage.put(request, resource, found.key, lease, found.mod_revision, found.lease)) or old
+    stored = yield from storage.put(request, resource, record.key, lease, record.mod_revision, record.lease)
+    return stored or old

@@ -18,7 +18,11 @@ from kubesim.types import Object
 
 
 class Storage:
-    """The storage of the server ``name``. ``store`` is etcd's own or a replica of it; ``debug`` freezes what is stored."""
+    """The storage of the apiserver called ``name``.
+
+    ``store`` is the key-value store of an in-process etcd, or a replica of a remote one. ``log`` is notified of every committed write. With
+    ``debug``, stored objects are frozen.
+    """
 
     def __init__(self, kernel: Kernel, name: str, registry: Registry, store: RevisionStore, log: CommitLog, debug: bool) -> None:
         self.kernel = kernel
@@ -35,14 +39,14 @@ class Storage:
 
     def peek(self, resource: str, namespace: str, name: str) -> Object | None:
         """An object as this server's store has it, or None."""
-        found = self.registry.by_name.get(resource)
-        record = None if found is None else self.store.get(found.key(namespace, name))
-        return None if found is None or record is None else as_read(found, record)
+        descriptor = self.registry.by_name.get(resource)
+        record = None if descriptor is None else self.store.get(descriptor.key(namespace, name))
+        return None if descriptor is None or record is None else as_read(descriptor, record)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """All objects of a resource as this server's store has them, in key order."""
-        found = self.registry.by_name.get(resource)
-        return [] if found is None else all_as_read(found, self.store.range(*found.range(namespace)).kvs)
+        descriptor = self.registry.by_name.get(resource)
+        return [] if descriptor is None else all_as_read(descriptor, self.store.range(*descriptor.range(namespace)).kvs)
 
     def put(
         self, request: Request, resource: Resource, key: bytes, obj: Object, mod_revision: int, lease: int = 0

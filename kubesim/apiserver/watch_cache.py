@@ -44,13 +44,13 @@ class Selection:
 
     def __init__(self, resource: Resource, key: tuple[str, str, str], matches: Matches | None) -> None:
         self.resource = resource
-        self.key = key
+        self.key = key  # (namespace, label selector, field selector)
         self.matches = matches
         self.events: list[WatchEvent] = []
-        self.base = 0  # how many earlier events were trimmed
+        self.base = 0  # how many earlier events were trimmed; a watch's ``position`` counts them too
         self.watches: dict[Watch, None] = {}
         self.waiting: list[Watch] = []  # the watches to wake at the next event
-        self.trim_count = TRIM_EVENTS_MIN
+        self.trim_count = TRIM_EVENTS_MIN  # the length of ``events`` at which ``trim`` is called next
 
     def trim(self) -> None:
         """Drop the events that all watches have taken, and those beyond the limit. Amortised O(1) per event."""
@@ -72,7 +72,7 @@ class Watch:
         self.position = selection.base + len(selection.events)
         self._cache = cache
         self._selection = selection
-        self._backlog = backlog
+        self._backlog = backlog  # the events between the requested revision and the opening of the watch
         self._is_open = True
         self._is_waiting = not backlog
         selection.watches[self] = None
@@ -129,24 +129,27 @@ class WatchCache:
     ) -> None:
         self.revision = store.revision
         # Compacted changes from which a watch can still resume, as in upstream's cache: (revision, resource, new, old).
-        self._kept: deque[tuple[int, Resource, Object | None, Object | None]] = deque()
-        self._kept_max = history_events_max
-        self._kept_after = self._kept_until = max(store.compact_revision, 0)
+        self._retained: deque[tuple[int, Resource, Object | None, Object | None]] = deque()
+        self._retained_max = history_events_max
+        # The deque has all changes after the first of these revisions, up to and including the second.
+        self._retained_after = self._retained_until = max(store.compact_revision, 0)
         self._store = store
         self._by_type = registry.by_type
         self._selections: dict[Resource, dict[tuple[str, str, str], Selection]] = {}
-        policies = filter(attrgetter("is_policy"), registry.by_name.values())
+        policies = filter(attrgetter("is_policy"), registry.by_name.values())  # the resources that admission reads, such as LimitRanges
+        self._policies: dict[Resource, Callable[[Any], object]] = {
+            each: partial(_notify_policy_change, on_policy_change, each) for each in policies
+        }
         # A callback for each change of a resource: it invalidates admission caches, ends a deferral, or feeds indexed selections.
-        self._policies: dict[Resource, Callable[[Any], object]] = {each: partial(_changed, on_policy_change, each) for each in policies}
         self._on_change: dict[Resource, Callable[[Any], object]] = dict(self._policies)
         self._by_key: dict[tuple[Resource, tuple[str, str, str]], Selection] = {}
-        self._indexed: dict[Resource, IndexedSelections] = {}
-        self._deferred: dict[Resource, list[Callable[[str], object]]] = {}
-        self._woken: dict[Selection, None] = {}
+        self._indexed: dict[Resource, IndexedSelections] = {}  # selections by name or node; ``_selections`` has the others
+        self._deferred: dict[Resource, list[Callable[[str], object]]] = {}  # the ``on_needed`` callbacks; see ``defer``
+        self._woken: dict[Selection, None] = {}  # the selections that have got events in the current ``drain``
         self._wakeup = Wakeup(kernel, self.drain)
-        # The writer stamps the revision into the object after the store has called us, so the log is read in an event of its own.
+        # The store notifies listeners before the writer has set the object's resourceVersion, so ``drain`` is scheduled, not called.
         self._listener = store.on_change(self._wakeup.set)
-        self._listener.skips_drafts = True  # most writes are lazily built Events, which are rarely watched
+        self._listener.skips_drafts = True  # skip lazily built Event objects until the resource "events" is watched
         self._listener.arm()
         store.before_compact(self._before_compact)
 
@@ -179,13 +182,15 @@ class WatchCache:
         A ``watch_deferred`` at that point misses nothing.
         """
         self.drain()
-        names, deferred, first_change = [], self._deferred, self._first_change
+        names = []
+        deferred, first_change = self._deferred, self._on_first_change
         for resource in resources:
             if resource not in deferred:
                 is_watched = resource in self._selections or resource in self._indexed or resource.name == EVENTS
                 if is_watched or self._store.range(*resource.whole_range, limit=1).kvs:
                     continue
-                self._on_change[resource], deferred[resource] = first_change, []
+                self._on_change[resource] = first_change
+                deferred[resource] = []
             deferred[resource].append(on_needed)
             names.append(resource.name)
         return names
@@ -194,7 +199,7 @@ class WatchCache:
         """Watch all of a deferred resource, including the changes that are not distributed yet."""
         return Watch(self, self._selection(resource, ("", "", "")), on_ready, [])
 
-    def _first_change(self, change: Any) -> None:
+    def _on_first_change(self, change: Any) -> None:
         resource = self._resource_of(change)
         assert resource is not None
         self._end_deferral(resource)
@@ -245,7 +250,7 @@ class WatchCache:
         if on_policy is not None:
             on_policy(change)
         previous = change.previous
-        for selection in self._indexed[resource].near(change.value, None if previous is None else previous.value):
+        for selection in self._indexed[resource].candidates(change.value, None if previous is None else previous.value):
             event = _event_of(change, selection.matches, None)
             if event is not None:
                 selection.events.append(event)
@@ -254,29 +259,29 @@ class WatchCache:
     def _before_compact(self) -> None:
         """Distribute the pending changes, and keep up to ``history_events_max`` of those that are about to be compacted."""
         self.drain()
-        if not self._kept_max:
+        if not self._retained_max:
             return
-        for change in self._store.changes(self._kept_until):
+        for change in self._store.changes(self._retained_until):
             resource = self._resource_of(change)
             if resource is not None:
                 old = None if change.previous is None else change.previous.value
-                self._kept.append((change.revision, resource, change.value, old))
-        self._kept_until = self._store.revision
-        while len(self._kept) > self._kept_max:
-            self._kept_after = self._kept.popleft()[0]
+                self._retained.append((change.revision, resource, change.value, old))
+        self._retained_until = self._store.revision
+        while len(self._retained) > self._retained_max:
+            self._retained_after = self._retained.popleft()[0]
 
     def _reaches_back_to(self, revision: int) -> bool:
-        return bool(self._kept_max) and self._kept_after <= revision
+        return bool(self._retained_max) and self._retained_after <= revision
 
     def _history(self, resource: Resource, matches: Matches | None, revision: int) -> list[WatchEvent]:
         events: list[WatchEvent] = []
         if revision < self._store.compact_revision:
-            for kept_revision, kept_resource, new, old in self._kept:
+            for kept_revision, kept_resource, new, old in self._retained:
                 if kept_revision > revision and kept_resource is resource:
                     event = _event_between(new, old, kept_revision, matches, None)
                     if event is not None:
                         events.append(event)
-            revision = self._kept_until
+            revision = self._retained_until
         for change in self._store.changes(revision):
             if self._resource_of(change) is resource:
                 event = _event_of(change, matches, None)
@@ -312,7 +317,7 @@ class WatchCache:
                 watch.wake()
 
 
-def _changed(on_policy_change: Callable[[Resource, int], object], resource: Resource, change: Any) -> object:
+def _notify_policy_change(on_policy_change: Callable[[Resource, int], object], resource: Resource, change: Any) -> object:
     return on_policy_change(resource, change.revision)
 
 
@@ -325,6 +330,7 @@ def _event_of(change: Any, matches: Matches | None, tombstone: Object | None) ->
 def _event_between(
     obj: Object | None, old: Object | None, revision: int, matches: Matches | None, tombstone: Object | None
 ) -> WatchEvent | None:
+    """Return the event for a change from ``old`` to ``obj``, or None. ``tombstone`` is a ready-made object for a DELETED event."""
     if matches is not None:
         if obj is not None and not matches(obj):
             obj = None

@@ -1,4 +1,7 @@
-"""The built-in admission plugins. Each is a module of this package; a profile lists the enabled ones in order.
+"""The built-in admission plugins, one per module of this package.
+
+A profile is the ordered list of plugins that an apiserver enables. ``DEFAULT_PROFILE`` is for in-process clusters, and ``SERVE_PROFILE``
+for clusters that are served over HTTP.
 
 Upstream: apiserver/pkg/admission/chain.go and pkg/kubeapiserver/options/plugins.go (the order of the default plugins).
 """
@@ -11,7 +14,7 @@ from functools import cache, lru_cache
 from kubesim.apiserver.admission.chain import PROFILES_MAX
 from kubesim.apiserver.admission.contract import Plugin
 
-SUPPORT = frozenset({"chain", "contract"})
+NON_PLUGIN_MODULES = frozenset({"chain", "contract"})
 ORDER = (
     "NamespaceLifecycle",
     "LimitRanger",
@@ -37,21 +40,21 @@ ORDER = (
 )
 OFF_BY_DEFAULT = ("AlwaysPullImages", "DenyServiceExternalIPs", "ExtendedResourceToleration", "NodeRestriction", "PodNodeSelector")
 # The parts of upstream's ServiceAccount plugin that only real clients need: waiting for the default account, and the token volume.
-FOR_CLIENTS = ("ServiceAccountRules", "ServiceAccountToken")
+SERVE_ONLY = ("ServiceAccountRules", "ServiceAccountToken")
 SERVE_PROFILE = tuple(name for name in ORDER if name not in OFF_BY_DEFAULT)
-DEFAULT_PROFILE = tuple(name for name in SERVE_PROFILE if name not in FOR_CLIENTS)
+DEFAULT_PROFILE = tuple(name for name in SERVE_PROFILE if name not in SERVE_ONLY)
 # Upstream's plugins that are implemented outside this folder; ``AdmissionChain.disabled`` switches them off.
-BUILT_IN = (
+IMPLEMENTED_ELSEWHERE = (
     "CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "MutatingAdmissionPolicy", "MutatingAdmissionWebhook",
     "ResourceQuota", "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook",
 )  # fmt: skip
-IMPLIED = ("AlwaysAdmit", "NamespaceExists", "PodTopologyLabels")  # they add nothing to the default behaviour
-IMPLEMENTED = (*ORDER, *BUILT_IN, *IMPLIED)
+IMPLIED = ("AlwaysAdmit", "NamespaceExists", "PodTopologyLabels")  # accepted by name; enabling them changes nothing
+IMPLEMENTED = (*ORDER, *IMPLEMENTED_ELSEWHERE, *IMPLIED)
 
 
 def serve_profile(enabled: Collection[str], disabled: Collection[str]) -> tuple[str, ...]:
-    """Return the plugins of a server with upstream's two flags. Disabling takes precedence."""
-    off = {*disabled, *(FOR_CLIENTS if "ServiceAccount" in disabled else ())}
+    """Return the profile for ``--enable-admission-plugins`` and ``--disable-admission-plugins``. Disabling takes precedence."""
+    off = {*disabled, *(SERVE_ONLY if "ServiceAccount" in disabled else ())}
     return tuple(name for name in ORDER if name not in off and (name in SERVE_PROFILE or name in enabled))
 
 
@@ -60,7 +63,7 @@ def find_plugins() -> dict[str, Plugin]:
     """The plugins of this folder by name. Raises ValueError when two files export the same name."""
     found: dict[str, Plugin] = {}
     for name in sorted(module.name for module in pkgutil.iter_modules(__path__)):
-        if name in SUPPORT:
+        if name in NON_PLUGIN_MODULES:
             continue
         plugin: Plugin = importlib.import_module(f"{__name__}.{name}").PLUGIN
         if plugin.name in found:
@@ -74,7 +77,7 @@ def choose_plugins(profile: Sequence[str | Plugin]) -> tuple[Plugin, ...]:
     return _chosen_plugins(tuple(profile))
 
 
-@lru_cache(PROFILES_MAX)  # servers with one profile get the same tuple, and so share their chains' tables
+@lru_cache(PROFILES_MAX)  # equal profiles get the same tuple, by whose identity ``AdmissionChain`` shares its lookup tables
 def _chosen_plugins(profile: tuple[str | Plugin, ...]) -> tuple[Plugin, ...]:
     found = find_plugins()
     unknown = [name for name in profile if isinstance(name, str) and name not in found]

@@ -4,18 +4,18 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Pol
 from kubesim.types import Object
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Set the pull policy of containers and image volumes."""
     spec = dict(attributes.obj["spec"])
-    for part in ("initContainers", "containers"):
-        if part in spec:
-            spec[part] = [{**container, "imagePullPolicy": "Always"} for container in spec[part]]
+    for field in ("initContainers", "containers"):
+        if field in spec:
+            spec[field] = [{**container, "imagePullPolicy": "Always"} for container in spec[field]]
     if "volumes" in spec:
-        spec["volumes"] = [_pulled(volume) for volume in spec["volumes"]]
+        spec["volumes"] = [_with_pull_always(volume) for volume in spec["volumes"]]
     return {**attributes.obj, "spec": spec}
 
 
-def _pulled(volume: Object) -> Object:
+def _with_pull_always(volume: Object) -> Object:
     return {**volume, "image": {**volume["image"], "pullPolicy": "Always"}} if "image" in volume else volume
 
 

@@ -9,7 +9,7 @@ from kubesim.types import Object
 FIELDS = ("username", "uid", "groups", "extra")
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Write the user into the spec."""
     obj: Object = attributes.obj
     user = attributes.request.options.get("userInfo") or {"username": attributes.request.user}

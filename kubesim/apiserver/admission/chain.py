@@ -1,8 +1,8 @@
-"""Runs the admission plugins of a profile in order, and caches their results per template.
+"""Runs the enabled admission plugins in order for the write pipeline, and caches the results of the mutating ones.
 
-The Pods of a ReplicaSet share one ``spec`` object. Plugins that depend on nothing else (``of_template``) run for the first Pod only, and
-the others get the same admitted ``spec``. If only the namespace matters, as for a Lease, they run once per namespace. An entry is valid
-until a policy object, such as a LimitRange, changes.
+The Pods of a ReplicaSet share one ``spec`` object, called their template here. Plugins whose result depends only on that spec
+(``Plugin.of_template``) run for the first Pod, and the other Pods get the same admitted ``spec``. If the plugins read only the namespace,
+as for a Lease, they run once per namespace. A cached result is valid until an object that plugins read, such as a LimitRange, changes.
 """
 
 from collections.abc import Iterable, Sequence
@@ -16,17 +16,18 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Pol
 from kubesim.types import Object
 
 TEMPLATES_MAX, PROFILES_MAX = 4096, 16
-Runs = tuple[tuple[bool, tuple[Plugin, ...]], ...]
+PluginGroups = tuple[tuple[bool, tuple[Plugin, ...]], ...]  # consecutive mutating plugins, as (whether they are cacheable, the plugins)
 
 
 class _Tables:
     """The lookup tables that depend only on the plugins, shared by all chains with the same profile."""
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
-        self.chosen: dict[tuple[str, str, tuple[str, ...]], tuple[Runs, tuple[Plugin, ...]]] = {}
+        # (operation, resource, names of the skipped plugins) -> (groups of mutating plugins, validating plugins)
+        self.selections: dict[tuple[str, str, tuple[str, ...]], tuple[PluginGroups, tuple[Plugin, ...]]] = {}
         # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
-        readers = (plugin for plugin in plugins if plugin.of_template and not plugin.of_namespace)
-        self.read = {resource for plugin in readers for resource in plugin.resources or ("",)}
+        readers = (plugin for plugin in plugins if plugin.of_template and not plugin.cache_by_namespace)
+        self.spec_resources = {resource for plugin in readers for resource in plugin.resources or ("",)}
         # The resources of plugins that have an ``applies`` test; "" stands for all.
         self.conditional = {resource for plugin in plugins if plugin.applies is not None for resource in plugin.resources or ("",)}
 
@@ -35,104 +36,121 @@ _tables_of = IdentityMemo(_Tables, PROFILES_MAX)
 
 
 class AdmissionChain:
-    """The enabled plugins. ``policy_revision`` increases whenever a policy object changes, which invalidates the caches."""
+    """The enabled plugins. ``policy_revision`` rises when an object that plugins read changes, which invalidates the caches."""
 
-    def __init__(self, plugins: Sequence[Plugin], policy: Policy) -> None:
+    def __init__(self, plugins: Sequence[Plugin], cluster: Policy) -> None:
         self.plugins = tuple(plugins)
-        self.disabled: frozenset[str] = frozenset()  # of the plugins that are implemented elsewhere (``BUILT_IN``)
+        self.disabled: frozenset[str] = frozenset()  # the disabled names among ``admission.IMPLEMENTED_ELSEWHERE``
         self.policy_revision = 0
-        self._policy = policy
+        self._cluster = cluster
         tables = _tables_of(self.plugins)
-        self._chosen, self._read, self._conditional = tables.chosen, tables.read, tables.conditional
-        # (index of a run of plugins, resource, namespace, id of the input) -> (policy revision, input, admitted result, whether no other
-        # plugin applies)
-        self._templates: dict[tuple[int, str, str, int], tuple[int, Any, Any, bool]] = {}
-        self._idle: dict[str, tuple[int, tuple[str, ...]]] = {}  # by namespace, with the policy revision
+        self._selections = tables.selections
+        self._spec_resources = tables.spec_resources
+        self._conditional = tables.conditional
+        # (index of the plugin group, resource, namespace, id of the template) -> (policy revision, template, admitted spec, whether this
+        # group is all that applies to the request)
+        self._results: dict[tuple[int, str, str, int], tuple[int, Any, Any, bool]] = {}
+        self._skipped: dict[str, tuple[int, tuple[str, ...]]] = {}  # namespace -> (policy revision, names of the skipped plugins)
 
-    def _idle_in(self, namespace: str) -> tuple[str, ...]:
-        """The plugins that have nothing to do in a namespace. They are skipped, so they do not prevent caching there."""
-        return tuple(each.name for each in self.plugins if each.applies is not None and not each.applies(self._policy, namespace))
+    def _skipped_in(self, namespace: str) -> tuple[str, ...]:
+        """Return the names of the plugins whose ``applies`` is false in a namespace. Skipping them allows caching there."""
+        return tuple(each.name for each in self.plugins if each.applies is not None and not each.applies(self._cluster, namespace))
 
-    def _choose(self, operation: str, resource: str, namespace: str) -> tuple[Runs, tuple[Plugin, ...]]:
-        """The plugins for a request: the mutating ones, grouped into runs that are cacheable or not, and the validating ones."""
+    def _plugins_for(self, operation: str, resource: str, namespace: str) -> tuple[PluginGroups, tuple[Plugin, ...]]:
+        """Return the groups of mutating plugins and the validating plugins for a request. The result is cached."""
         if resource not in self._conditional and "" not in self._conditional:
             key: tuple[str, str, tuple[str, ...]] = (operation, resource, ())
-            return self._chosen.get(key) or self._chosen.setdefault(key, self._select(*key))
-        entry = self._idle.get(namespace)
+            return self._selections.get(key) or self._selections.setdefault(key, self._select(*key))
+        entry = self._skipped.get(namespace)
         if entry is None or entry[0] != self.policy_revision:
-            make_room(self._idle, TEMPLATES_MAX)
-            entry = self._idle[namespace] = (self.policy_revision, self._idle_in(namespace))
-        key = (operation, resource, entry[1])
-        return self._chosen.get(key) or self._chosen.setdefault(key, self._select(*key))
+            make_room(self._skipped, TEMPLATES_MAX)
+            entry = self._skipped[namespace] = (self.policy_revision, self._skipped_in(namespace))
+        _, skipped = entry
+        key = (operation, resource, skipped)
+        return self._selections.get(key) or self._selections.setdefault(key, self._select(*key))
 
-    def _select(self, operation: str, resource: str, idle: tuple[str, ...]) -> tuple[Runs, tuple[Plugin, ...]]:
-        make_room(self._chosen, TEMPLATES_MAX)
+    def _select(self, operation: str, resource: str, skipped: tuple[str, ...]) -> tuple[PluginGroups, tuple[Plugin, ...]]:
+        make_room(self._selections, TEMPLATES_MAX)
         matching = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
-        matching = [plugin for plugin in matching if plugin.name not in idle]
+        matching = [plugin for plugin in matching if plugin.name not in skipped]
         if not matching:
             return (), ()
         mutating = [plugin for plugin in matching if plugin.mutate is not None]
-        runs = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
-        return tuple((is_cacheable, tuple(plugins)) for is_cacheable, plugins in runs), tuple(_validating(matching, operation, resource))
+        groups = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
+        mutating_groups = tuple((is_cacheable, tuple(plugins)) for is_cacheable, plugins in groups)
+        return mutating_groups, tuple(_validating_plugins(matching, operation, resource))
 
     def known(self, resource: str, namespace: str, obj: Object) -> Object | None:
-        """The admitted form of a new object, if the cache alone decides it. With None, call ``mutate`` and ``validate``. O(1)."""
-        part = self._part(resource, obj)
-        entry = self._templates.get((0, resource, namespace, id(part)))
-        if entry is None or entry[0] != self.policy_revision or not entry[3]:
+        """Return a new object as admission would leave it, if the cache holds the complete result. O(1).
+
+        Otherwise return None; the caller must then run ``mutate`` and ``validate``.
+        """
+        template = self._template_of(resource, obj)
+        entry = self._results.get((0, resource, namespace, id(template)))
+        if entry is None:
             return None
-        return _with_part(obj, part, entry[2])
+        revision, _, admitted, is_complete = entry
+        if revision != self.policy_revision or not is_complete:
+            return None
+        return _with_admitted_spec(obj, template, admitted)
 
     def mutate(self, attributes: Attributes) -> Object:
         """The object after all mutating plugins; raises the ApiError of the first that refuses."""
-        runs, _ = self._choose(attributes.operation, attributes.resource.name, attributes.namespace)
-        for place, (is_cacheable, plugins) in enumerate(runs):
+        groups, _ = self._plugins_for(attributes.operation, attributes.resource.name, attributes.namespace)
+        for group_index, (is_cacheable, plugins) in enumerate(groups):
             if is_cacheable:
-                attributes.obj = self._with_template(plugins, attributes, place)
+                attributes.obj = self._mutate_cached(plugins, attributes, group_index)
                 continue
             for plugin in plugins:
                 assert plugin.mutate is not None
-                attributes.obj = plugin.mutate(attributes, self._policy)
+                attributes.obj = plugin.mutate(attributes, self._cluster)
         obj: Object = attributes.obj
         return obj
 
     def validate(self, attributes: Attributes) -> None:
         """Run the validating plugins. Raises the ApiError of the first that denies the request."""
-        for plugin in self._choose(attributes.operation, attributes.resource.name, attributes.namespace)[1]:
+        _, validating = self._plugins_for(attributes.operation, attributes.resource.name, attributes.namespace)
+        for plugin in validating:
             assert plugin.validate is not None
-            plugin.validate(attributes, self._policy)
+            plugin.validate(attributes, self._cluster)
 
-    def validate_part(self, attributes: Attributes) -> None:
+    def validate_subresource(self, attributes: Attributes) -> None:
         """Run the plugins that validate the request's subresource. Raises the ApiError of the first that denies it."""
         for plugin in self.plugins:
             if attributes.request.subresource in plugin.subresources:
                 assert plugin.validate is not None
-                plugin.validate(attributes, self._policy)
+                plugin.validate(attributes, self._cluster)
 
-    def _with_template(self, plugins: tuple[Plugin, ...], attributes: Attributes, place: int) -> Object:
+    def _mutate_cached(self, plugins: tuple[Plugin, ...], attributes: Attributes, group_index: int) -> Object:
+        """Return the object as mutated by a cacheable group of plugins, which run only on a cache miss."""
         obj: Object = attributes.obj
         name = attributes.resource.name
-        part = self._part(name, obj)
-        key = (place, name, attributes.namespace, id(part))
-        entry = self._templates.get(key)
-        if entry is not None and entry[0] == self.policy_revision:
-            return _with_part(obj, part, entry[2])
-        if part is not None and part is not obj.get("spec"):
-            attributes.obj = {**obj, "spec": part}
+        template = self._template_of(name, obj)
+        key = (group_index, name, attributes.namespace, id(template))
+        entry = self._results.get(key)
+        if entry is not None:
+            revision, _, admitted, _ = entry
+            if revision == self.policy_revision:
+                return _with_admitted_spec(obj, template, admitted)
+        if template is not None and template is not obj.get("spec"):
+            attributes.obj = {**obj, "spec": template}
         for plugin in plugins:
             assert plugin.mutate is not None
-            attributes.obj = plugin.mutate(attributes, self._policy)
-        admitted = None if part is None else attributes.obj["spec"]
-        runs, validating = self._choose(CREATE, name, attributes.namespace)
-        if key not in self._templates:
-            make_room(self._templates, TEMPLATES_MAX)
-        # An entry keeps the part alive, so that its id is not used again.
-        self._templates[key] = (self.policy_revision, part, admitted, len(runs) == 1 and not validating)
-        return _with_part(obj, part, admitted)
+            attributes.obj = plugin.mutate(attributes, self._cluster)
+        admitted = None if template is None else attributes.obj["spec"]
+        groups, validating = self._plugins_for(CREATE, name, attributes.namespace)
+        if key not in self._results:
+            make_room(self._results, TEMPLATES_MAX)
+        # The entry keeps the template alive, so that its id is not reused.
+        self._results[key] = (self.policy_revision, template, admitted, len(groups) == 1 and not validating)
+        return _with_admitted_spec(obj, template, admitted)
 
-    def _part(self, resource: str, obj: Object) -> Any:
-        """The input whose identity keys the cache: None if only the namespace matters, else the spec, without a Pod's individual fields."""
-        if resource not in self._read and "" not in self._read:
+    def _template_of(self, resource: str, obj: Object) -> Any:
+        """Return the template of an object, whose identity keys the cache.
+
+        That is its spec, for a Pod without the fields that differ between replicas. It is None if the plugins read only the namespace.
+        """
+        if resource not in self._spec_resources and "" not in self._spec_resources:
             return None
         spec: Any = obj.get("spec")
         if resource != "pods":
@@ -142,14 +160,14 @@ class AdmissionChain:
         return shared_part(spec)
 
 
-def _with_part(obj: Object, part: Any, admitted: Any) -> Object:
-    """The object with ``admitted`` in place of the cached input ``part``."""
-    if admitted is part:
+def _with_admitted_spec(obj: Object, template: Any, admitted: Any) -> Object:
+    """Return ``obj`` with its template replaced by the ``admitted`` spec. A Pod keeps the fields that differ between replicas."""
+    if admitted is template:
         return obj
-    return {**obj, "spec": admitted if part is obj.get("spec") else joined(admitted, obj["spec"])}
+    return {**obj, "spec": admitted if template is obj.get("spec") else joined(admitted, obj["spec"])}
 
 
-def _validating(plugins: Iterable[Plugin], operation: str, resource: str) -> Iterable[Plugin]:
+def _validating_plugins(plugins: Iterable[Plugin], operation: str, resource: str) -> Iterable[Plugin]:
     """The plugins that validate an operation on a resource."""
     for plugin in plugins:
         if plugin.validate is not None and (not plugin.validates or (operation, resource) in plugin.validates):

@@ -3,11 +3,11 @@
 A plugin is a module of this package that exports ``PLUGIN``. Its ``mutate`` returns the object, or a changed copy that shares the rest;
 ``validate`` returns nothing. Both deny a request by raising an ApiError, and read the cluster only through ``Policy``.
 
-Two flags allow caching:
+Two flags let the chain cache the result of ``mutate``:
 
 - ``of_template``: on create, the plugin changes only ``spec``, and its result depends only on the namespace, the identity of ``spec`` and
-  the policy objects (``registry.POLICY``). It then runs once per template and namespace.
-- ``of_namespace``: in addition, it neither reads nor changes the object.
+  the objects of ``registry.READ_BY_PLUGINS``, such as LimitRanges. It then runs once for all objects in a namespace that share a spec.
+- ``cache_by_namespace``: in addition, the plugin neither reads nor changes the object, so it runs once per namespace.
 """
 
 from collections.abc import Callable, Iterable
@@ -63,13 +63,13 @@ class Plugin:
     mutate: Mutate | None = None
     validate: Validate | None = None
     of_template: bool = False
-    of_namespace: bool = False
+    cache_by_namespace: bool = False
     validates: tuple[tuple[str, str], ...] = ()  # restricts ``validate`` to these (operation, resource) pairs
     subresources: tuple[str, ...] = ()  # ``validate`` also runs for these subresources
-    # Whether the policy objects give it anything to do in a namespace ("" for cluster-scoped objects). None: always.
+    # Returns False if the plugin can be skipped in a namespace ("" for cluster-scoped objects). If this is None, it is never skipped.
     applies: Callable[[Policy, str], bool] | None = None
 
 
 def refuse(attributes: Attributes, why: str) -> ApiError:
-    """The 403 with upstream's wording (admission.NewForbidden)."""
+    """Return the 403 error with which a plugin denies the request, in upstream's wording (admission.NewForbidden)."""
     return forbidden(attributes.resource.name, attributes.name or "Unknown", why)

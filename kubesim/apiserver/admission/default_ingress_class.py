@@ -8,21 +8,21 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Pol
 from kubesim.types import Object
 
 CLASSES = "ingressclasses.networking.k8s.io"
-MARK = "ingressclass.kubernetes.io/is-default-class"
+DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 LEGACY_ANNOTATION = "kubernetes.io/ingress.class"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Set the class. Of several defaults the newest wins, and then the first by name."""
     ingress: Object = attributes.obj
     spec = ingress.get("spec") or {}
     if spec.get("ingressClassName") is not None or LEGACY_ANNOTATION in annotations_of(ingress):
         return ingress
-    defaults = [found for found in policy.peek_all(CLASSES) if annotations_of(found).get(MARK) == "true"]
+    defaults = [each for each in cluster.peek_all(CLASSES) if annotations_of(each).get(DEFAULT_ANNOTATION) == "true"]
     if not defaults:
         return ingress
-    defaults.sort(key=lambda found: found["metadata"]["name"])
-    chosen = max(defaults, key=lambda found: str(found["metadata"]["creationTimestamp"]))
+    defaults.sort(key=lambda each: each["metadata"]["name"])
+    chosen = max(defaults, key=lambda each: str(each["metadata"]["creationTimestamp"]))
     return {**ingress, "spec": {**spec, "ingressClassName": chosen["metadata"]["name"]}}
 
 

@@ -12,13 +12,13 @@ CLASSES = "storageclasses.storage.k8s.io"
 LEGACY_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Fill in the class; an empty class name means that none is wanted."""
     claim: Object = attributes.obj
     spec = claim.get("spec") or {}
     if spec.get("storageClassName") is not None or LEGACY_ANNOTATION in annotations_of(claim):
         return claim
-    chosen = default_of(policy.peek_all(CLASSES))
+    chosen = default_of(cluster.peek_all(CLASSES))
     return claim if chosen is None else {**claim, "spec": {**spec, "storageClassName": chosen["metadata"]["name"]}}
 
 

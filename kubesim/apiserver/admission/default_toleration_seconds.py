@@ -14,22 +14,22 @@ TOLERATIONS = {
 }
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Add the tolerations that are missing."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
-    tolerations = _completed(spec.get("tolerations") or ())
+    tolerations = _with_default_tolerations(spec.get("tolerations") or ())
     return pod if tolerations is spec.get("tolerations") else {**pod, "spec": {**spec, "tolerations": tolerations}}
 
 
 @IdentityMemo  # so that Pods with the same tolerations, or with none, share one list
-def _completed(tolerations: list[Object]) -> list[Object]:
+def _with_default_tolerations(tolerations: list[Object]) -> list[Object]:
     added = [TOLERATIONS[key] for key in KEYS if not _tolerates(tolerations, key)]
     return [*tolerations, *added] if added else tolerations
 
 
 def _tolerates(tolerations: list[Object], key: str) -> bool:
-    return any(given.get("key") in (key, None, "") and given.get("effect") in ("NoExecute", None, "") for given in tolerations)
+    return any(each.get("key") in (key, None, "") and each.get("effect") in ("NoExecute", None, "") for each in tolerations)
 
 
 PLUGIN = Plugin("DefaultTolerationSeconds", (CREATE, UPDATE), ("pods",), mutate=mutate, of_template=True)

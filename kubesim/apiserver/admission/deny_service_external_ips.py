@@ -4,7 +4,7 @@ from kubesim.api.documents import value_at
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy, refuse
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
+def validate(attributes: Attributes, cluster: Policy) -> None:
     """Refuse an address that the Service did not have."""
     new, old = (set(value_at(service, "spec.externalIPs") or ()) for service in (attributes.obj, attributes.old))
     if new - old:

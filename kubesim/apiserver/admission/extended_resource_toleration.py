@@ -8,14 +8,15 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Pol
 from kubesim.types import Object
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Add the missing tolerations."""
     pod: Object = attributes.obj
     spec = pod["spec"]
-    given = spec.get("tolerations") or []
+    tolerations = spec.get("tolerations") or []
     names = sorted(filter(is_extended, container_requests(spec, "requests")))
-    missing = [each for name in names if (each := {"key": name, "operator": "Exists", "effect": "NoSchedule"}) not in given]
-    return {**pod, "spec": {**spec, "tolerations": [*given, *missing]}} if missing else pod
+    needed = ({"key": name, "operator": "Exists", "effect": "NoSchedule"} for name in names)
+    missing = [toleration for toleration in needed if toleration not in tolerations]
+    return {**pod, "spec": {**spec, "tolerations": [*tolerations, *missing]}} if missing else pod
 
 
 PLUGIN = Plugin("ExtendedResourceToleration", (CREATE,), ("pods",), mutate=mutate, of_template=True)

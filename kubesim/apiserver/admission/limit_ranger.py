@@ -18,15 +18,15 @@ CACHED_MAX = 128
 Amounts = Mapping[str, str]
 
 
-def _limits(attributes: Attributes, policy: Policy) -> Iterator[list[Object]]:
-    for range_ in policy.peek_all("limitranges", attributes.namespace):
+def _limits(attributes: Attributes, cluster: Policy) -> Iterator[list[Object]]:
+    for range_ in cluster.peek_all("limitranges", attributes.namespace):
         yield range_["spec"].get("limits") or []
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Add default requests and limits to the containers of a new Pod."""
     pod: Object = attributes.obj
-    for range_ in policy.peek_all("limitranges", attributes.namespace):
+    for range_ in cluster.peek_all("limitranges", attributes.namespace):
         spec, note = _defaulter(range_)(pod["spec"])
         if note:
             annotations = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: f"LimitRanger plugin set: {note}"}
@@ -46,27 +46,28 @@ _defaulter = IdentityMemo(_make_defaulter, CACHED_MAX)
 
 
 def _with_defaults(given: Object, requests: Amounts, limits: Amounts) -> tuple[Object, str]:
+    """Return the spec with default requests and limits, and the annotation text that lists them (empty if none was added)."""
     spec, notes = dict(given), []
     for field, label in (("containers", "container"), ("initContainers", "init container")):
         containers = []
         for container in spec.get(field) or ():
             resources = dict(container.get("resources") or {})
-            for part, defaults in (("requests", requests), ("limits", limits)):
-                missing = {name: amount for name, amount in defaults.items() if name not in (resources.get(part) or {})}
+            for section, defaults in (("requests", requests), ("limits", limits)):
+                missing = {name: amount for name, amount in defaults.items() if name not in (resources.get(section) or {})}
                 if missing:
-                    resources[part] = {**(resources.get(part) or {}), **missing}
-                    notes.append(f"{', '.join(sorted(missing))} {part[:-1]} for {label} {container['name']}")
+                    resources[section] = {**(resources.get(section) or {}), **missing}
+                    notes.append(f"{', '.join(sorted(missing))} {section[:-1]} for {label} {container['name']}")
             containers.append({**container, "resources": resources})
         if containers:
             spec[field] = containers
     return spec, "; ".join(notes)
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
+def validate(attributes: Attributes, cluster: Policy) -> None:
     """Deny an object that violates a LimitRange, listing all violations of the first such range."""
     if attributes.operation == UPDATE and attributes.resource.name != CLAIMS and attributes.request.subresource != RESIZE:
         return
-    for limits in _limits(attributes, policy):
+    for limits in _limits(attributes, cluster):
         violations: list[str] = []
         for limit in limits:
             check = _claim_violations if attributes.resource.name == CLAIMS else _pod_violations
@@ -80,14 +81,14 @@ def _claim_violations(claim: Object, limit: Object) -> Iterator[str]:
     if limit.get("type") != "PersistentVolumeClaim":
         return
     requests = ((claim.get("spec") or {}).get("resources") or {}).get("requests") or {}
-    for name, least in sorted((limit.get("min") or {}).items()):
-        yield from _below("PersistentVolumeClaim", name, least, requests, {})
-    for name, most in sorted((limit.get("max") or {}).items()):
-        head = f"maximum {name} usage per PersistentVolumeClaim is {most}"
+    for name, minimum in sorted((limit.get("min") or {}).items()):
+        yield from _min_violations("PersistentVolumeClaim", name, minimum, requests, {})
+    for name, maximum in sorted((limit.get("max") or {}).items()):
+        prefix = f"maximum {name} usage per PersistentVolumeClaim is {maximum}"
         if name not in requests:
-            yield f"{head}.  No request is specified"
-        elif quantity.compare(requests[name], most) > 0:
-            yield f"{head}, but request is {requests[name]}"
+            yield f"{prefix}.  No request is specified"
+        elif quantity.compare(requests[name], maximum) > 0:
+            yield f"{prefix}, but request is {requests[name]}"
 
 
 def _pod_violations(pod: Object, limit: Object) -> Iterator[str]:
@@ -95,64 +96,64 @@ def _pod_violations(pod: Object, limit: Object) -> Iterator[str]:
     if limit.get("type") == "Container":
         for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
             resources = container.get("resources") or {}
-            yield from _bounds("Container", limit, resources.get("requests") or {}, resources.get("limits") or {})
+            yield from _bound_violations("Container", limit, resources.get("requests") or {}, resources.get("limits") or {})
     elif limit.get("type") == "Pod":
-        yield from _bounds("Pod", limit, _sum(spec, "requests"), _sum(spec, "limits"))
+        yield from _bound_violations("Pod", limit, _pod_totals(spec, "requests"), _pod_totals(spec, "limits"))
 
 
-def _bounds(kind: str, limit: Object, requests: Amounts, limits: Amounts) -> Iterator[str]:
-    for name, least in sorted((limit.get("min") or {}).items()):
-        yield from _below(kind, name, least, requests, limits)
-    for name, most in sorted((limit.get("max") or {}).items()):
-        yield from _above(kind, name, most, requests, limits)
+def _bound_violations(kind: str, limit: Object, requests: Amounts, limits: Amounts) -> Iterator[str]:
+    for name, minimum in sorted((limit.get("min") or {}).items()):
+        yield from _min_violations(kind, name, minimum, requests, limits)
+    for name, maximum in sorted((limit.get("max") or {}).items()):
+        yield from _max_violations(kind, name, maximum, requests, limits)
     for name, ratio in sorted((limit.get("maxLimitRequestRatio") or {}).items()):
-        yield from _ratio_exceeded(kind, name, ratio, requests, limits)
+        yield from _ratio_violations(kind, name, ratio, requests, limits)
 
 
-def _below(kind: str, name: str, least: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
-    head = f"minimum {name} usage per {kind} is {least}"
+def _min_violations(kind: str, name: str, minimum: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
+    prefix = f"minimum {name} usage per {kind} is {minimum}"
     if name not in requests:
-        yield f"{head}.  No request is specified"
-    elif quantity.compare(requests[name], least) < 0:
-        yield f"{head}, but request is {requests[name]}"
-    elif name in limits and quantity.compare(limits[name], least) < 0:
-        yield f"{head}, but limit is {limits[name]}"
+        yield f"{prefix}.  No request is specified"
+    elif quantity.compare(requests[name], minimum) < 0:
+        yield f"{prefix}, but request is {requests[name]}"
+    elif name in limits and quantity.compare(limits[name], minimum) < 0:
+        yield f"{prefix}, but limit is {limits[name]}"
 
 
-def _above(kind: str, name: str, most: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
-    head = f"maximum {name} usage per {kind} is {most}"
+def _max_violations(kind: str, name: str, maximum: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
+    prefix = f"maximum {name} usage per {kind} is {maximum}"
     if name not in limits:
-        yield f"{head}.  No limit is specified"
-    elif quantity.compare(limits[name], most) > 0:
-        yield f"{head}, but limit is {limits[name]}"
-    elif name in requests and quantity.compare(requests[name], most) > 0:
-        yield f"{head}, but request is {requests[name]}"
+        yield f"{prefix}.  No limit is specified"
+    elif quantity.compare(limits[name], maximum) > 0:
+        yield f"{prefix}, but limit is {limits[name]}"
+    elif name in requests and quantity.compare(requests[name], maximum) > 0:
+        yield f"{prefix}, but request is {requests[name]}"
 
 
-def _ratio_exceeded(kind: str, name: str, ratio: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
-    head = f"{name} max limit to request ratio per {kind} is {ratio}"
+def _ratio_violations(kind: str, name: str, ratio: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
+    prefix = f"{name} max limit to request ratio per {kind} is {ratio}"
     request = quantity.parse(requests.get(name, "0")).nanos
     limit = quantity.parse(limits.get(name, "0")).nanos
     if not request:
-        yield f"{head}, but no request is specified or request is 0"
+        yield f"{prefix}, but no request is specified or request is 0"
     elif not limit:
-        yield f"{head}, but no limit is specified or limit is 0"
+        yield f"{prefix}, but no limit is specified or limit is 0"
     elif limit * 10**9 > quantity.parse(ratio).nanos * request:
-        yield f"{head}, but provided ratio is {limit / request:.6f}"
+        yield f"{prefix}, but provided ratio is {limit / request:.6f}"
 
 
-def _sum(spec: Object, part: str) -> dict[str, str]:
+def _pod_totals(spec: Object, section: str) -> dict[str, str]:
     """A Pod's total requests or limits. Pod-level resources take precedence over the sum of its containers."""
-    whole = (spec.get("resources") or {}).get(part) or {}
-    return container_requests(spec, part) | {name: amount for name, amount in whole.items() if name in (CPU, MEMORY)}
+    pod_level = (spec.get("resources") or {}).get(section) or {}
+    return container_requests(spec, section) | {name: amount for name, amount in pod_level.items() if name in (CPU, MEMORY)}
 
 
-def _mutate_pods(attributes: Attributes, policy: Policy) -> Any:
-    return mutate(attributes, policy) if attributes.resource.name == "pods" and attributes.operation == CREATE else attributes.obj
+def _mutate_pods(attributes: Attributes, cluster: Policy) -> Any:
+    return mutate(attributes, cluster) if attributes.resource.name == "pods" and attributes.operation == CREATE else attributes.obj
 
 
-def _applies(policy: Policy, namespace: str) -> bool:
-    return any(policy.peek_all("limitranges", namespace))
+def _applies(cluster: Policy, namespace: str) -> bool:
+    return any(cluster.peek_all("limitranges", namespace))
 
 
 PLUGIN = Plugin("LimitRanger", (CREATE, UPDATE), ("pods", CLAIMS), _mutate_pods, validate, subresources=(RESIZE,), applies=_applies)

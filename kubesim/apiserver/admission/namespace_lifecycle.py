@@ -10,13 +10,13 @@ from kubesim.types import Object
 IMMORTAL = ("default", "kube-system", "kube-public")
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Deny a create unless its namespace exists and is not terminating. The object is not changed."""
     obj: Object = attributes.obj
     name = attributes.namespace
     if not name or not attributes.resource.namespaced:
         return obj
-    namespace = policy.peek("namespaces", "", name)
+    namespace = cluster.peek("namespaces", "", name)
     if namespace is None:
         raise not_found("namespaces", name)
     if (namespace.get("status") or {}).get("phase") == "Terminating":
@@ -27,13 +27,13 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
     return obj
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
+def validate(attributes: Attributes, cluster: Policy) -> None:
     """Deny the deletion of a system namespace."""
     if attributes.operation == DELETE and attributes.resource.name == "namespaces" and attributes.name in IMMORTAL:
         raise refuse(attributes, "this namespace may not be deleted")
 
 
 PLUGIN = Plugin(
-    "NamespaceLifecycle", (CREATE, DELETE), mutate=mutate, validate=validate, of_template=True, of_namespace=True,
+    "NamespaceLifecycle", (CREATE, DELETE), mutate=mutate, validate=validate, of_template=True, cache_by_namespace=True,
     validates=((DELETE, "namespaces"),),
 )  # fmt: skip

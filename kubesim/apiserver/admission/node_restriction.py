@@ -10,8 +10,8 @@ PREFIX = "system:node:"
 RESOURCES = ("nodes", "pods", "leases.coordination.k8s.io", "csinodes.storage.k8s.io")
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
-    """Refuse a node's write to another node's objects, and any new Pod but its own mirror Pod."""
+def validate(attributes: Attributes, cluster: Policy) -> None:
+    """Deny a node's write to another node's objects. Of Pods, a node may only create its own mirror Pods and delete its own Pods."""
     user = attributes.request.options.get("userInfo") or {}
     if "system:nodes" not in (user.get("groups") or ()) or not user["username"].startswith(PREFIX):
         return
@@ -20,7 +20,7 @@ def validate(attributes: Attributes, policy: Policy) -> None:
         if attributes.name != node:
             raise refuse(attributes, f'node "{node}" is not allowed to modify {attributes.resource.kind.singular} "{attributes.name}"')
         return
-    pod = attributes.obj or policy.peek("pods", attributes.namespace, attributes.name)
+    pod = attributes.obj or cluster.peek("pods", attributes.namespace, attributes.name)
     if operation == UPDATE or (operation == CREATE and value_at(pod, "metadata.annotations[kubernetes.io/config.mirror]") is None):
         raise refuse(attributes, f'node "{node}" can only create and delete mirror pods')
     if pod is not None and pod["spec"].get("nodeName") != node:

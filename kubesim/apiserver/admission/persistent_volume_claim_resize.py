@@ -12,8 +12,8 @@ UNSUPPORTED = "only dynamically provisioned pvc can be resized and the storagecl
 
 
 def _size(claim: Object) -> int:
-    asked = ((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage", "0")
-    return quantity.value(quantity.as_text(asked))
+    requested = ((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage", "0")
+    return quantity.value(quantity.as_text(requested))
 
 
 def _class_name(claim: Object) -> str:
@@ -21,7 +21,7 @@ def _class_name(claim: Object) -> str:
     return name
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
+def validate(attributes: Attributes, cluster: Policy) -> None:
     """Deny the growth of a claim that is unbound or cannot be expanded. Raises ApiError 403."""
     new, old = attributes.obj, attributes.old
     if new["spec"] is old["spec"] or _size(new) <= _size(old):
@@ -29,7 +29,7 @@ def validate(attributes: Attributes, policy: Policy) -> None:
     if (old.get("status") or {}).get("phase") != "Bound":
         raise refuse(attributes, "Only bound persistent volume claims can be expanded")
     name = _class_name(new)
-    storage_class = policy.peek("storageclasses.storage.k8s.io", "", name) if name and name == _class_name(old) else None
+    storage_class = cluster.peek("storageclasses.storage.k8s.io", "", name) if name and name == _class_name(old) else None
     if storage_class is None or not storage_class.get("allowVolumeExpansion"):
         raise refuse(attributes, UNSUPPORTED)
 

@@ -7,10 +7,10 @@ from kubesim.types import Object
 ANNOTATION = "scheduler.alpha.kubernetes.io/node-selector"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Merge the two selectors, or refuse a Pod whose own contradicts its namespace's."""
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
+    """Merge the namespace's selector into the Pod's. Deny the Pod if the two give a label different values."""
     pod: Object = attributes.obj
-    text = value_at(policy.peek("namespaces", "", attributes.namespace), f"metadata.annotations[{ANNOTATION}]")
+    text = value_at(cluster.peek("namespaces", "", attributes.namespace), f"metadata.annotations[{ANNOTATION}]")
     if not text:
         return pod
     selector = dict(pod["spec"].get("nodeSelector") or {})

@@ -9,30 +9,30 @@ from kubesim.apiserver.admission.contract import Attributes, Plugin, Policy, ref
 from kubesim.types import Object
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
+def validate(attributes: Attributes, cluster: Policy) -> None:
     """Deny a resize if the node is too small or does not run Linux. Raises ApiError 403."""
     spec = attributes.obj["spec"]
     name = spec.get("nodeName")
     if not name or spec == attributes.old["spec"]:
         return
-    node = policy.peek("nodes", "", name)
+    node = cluster.peek("nodes", "", name)
     if node is None:
         raise refuse(attributes, f'node "{name}" not found')
     system = (node["metadata"].get("labels") or {}).get("kubernetes.io/os", "linux")
     if system != "linux":
         why = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
         raise _with_cause(refuse(attributes, why), "UnsupportedPlatform")
-    short = _short_of(spec, node)
-    if short:
-        raise _with_cause(refuse(attributes, f"node didn't have enough allocatable resources: {'; '.join(short)}"), "NodeCapacity")
+    shortages = _shortages(spec, node)
+    if shortages:
+        raise _with_cause(refuse(attributes, f"node didn't have enough allocatable resources: {'; '.join(shortages)}"), "NodeCapacity")
 
 
-def _short_of(spec: Object, node: Object) -> list[str]:
-    wanted, allocatable = pod_requests(spec), node_amounts((node.get("status") or {}).get("allocatable") or {})
+def _shortages(spec: Object, node: Object) -> list[str]:
+    requested, allocatable = pod_requests(spec), node_amounts((node.get("status") or {}).get("allocatable") or {})
     return [
-        f"{each}, requested: {wanted[each]}, allocatable: {allocatable.get(each, 0)}"
+        f"{each}, requested: {requested[each]}, allocatable: {allocatable.get(each, 0)}"
         for each in ("cpu", "memory")
-        if wanted.get(each, 0) > allocatable.get(each, 0)
+        if requested.get(each, 0) > allocatable.get(each, 0)
     ]
 
 

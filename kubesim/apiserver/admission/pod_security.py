@@ -13,7 +13,7 @@ from kubesim.types import Object
 
 PREFIX = "pod-security.kubernetes.io/"
 MODES = ("enforce", "audit", "warn")
-TEMPLATES = {
+TEMPLATE_PATHS = {  # workload resource -> the path from its spec to its Pod template
     "deployments.apps": ("template",),
     "daemonsets.apps": ("template",),
     "replicasets.apps": ("template",),
@@ -22,24 +22,24 @@ TEMPLATES = {
     "cronjobs.batch": ("jobTemplate", "spec", "template"),
     "replicationcontrollers": ("template",),
 }
-PODS_MAX = 3000
+PODS_MAX = 3000  # how many existing Pods are checked when a namespace's level becomes stricter
 
 
 def level_of(namespace: Object | None, mode: str) -> tuple[str, str]:
-    """The level and version that a namespace asks for."""
+    """Return the (level, version) that a namespace's labels set for ``mode``."""
     labels = (namespace or {}).get("metadata", {}).get("labels") or {}
     return labels.get(f"{PREFIX}{mode}", PRIVILEGED), labels.get(f"{PREFIX}{mode}-version", "latest")
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
+def validate(attributes: Attributes, cluster: Policy) -> None:
     """Refuse or warn about a Pod; warn about a template; check the labels of a namespace."""
     name, obj = attributes.resource.name, attributes.obj
     if name == "namespaces":
-        _check_namespace(attributes, policy)
+        _check_namespace(attributes, cluster)
         return
     if attributes.operation == UPDATE and (name == "pods" or attributes.request.subresource):
         return
-    namespace = policy.peek("namespaces", "", attributes.namespace)
+    namespace = cluster.peek("namespaces", "", attributes.namespace)
     if name == "pods":
         level, version = level_of(namespace, "enforce")
         found = violations(obj, level)
@@ -49,15 +49,15 @@ def validate(attributes: Attributes, policy: Policy) -> None:
         pod: Object | None = obj
     else:
         pod = obj.get("spec") or {}
-        for step in TEMPLATES[name]:
-            pod = (pod or {}).get(step)
+        for key in TEMPLATE_PATHS[name]:
+            pod = (pod or {}).get(key)
     level, version = level_of(namespace, "warn")
     found = violations(pod, level) if pod else []
     if found:
         attributes.request.warn(f'would violate PodSecurity "{level}:{version}": {", ".join(map(str, found))}')
 
 
-def _check_namespace(attributes: Attributes, policy: Policy) -> None:
+def _check_namespace(attributes: Attributes, cluster: Policy) -> None:
     obj: Object = attributes.obj
     labels = obj["metadata"].get("labels") or {}
     errors: list[FieldError] = []
@@ -72,16 +72,16 @@ def _check_namespace(attributes: Attributes, policy: Policy) -> None:
     if errors:
         raise invalid("Namespace", obj["metadata"]["name"], errors)
     if attributes.operation == UPDATE and not attributes.request.subresource:
-        _warn_of_existing(attributes, policy)
+        _warn_of_existing(attributes, cluster)
 
 
-def _warn_of_existing(attributes: Attributes, policy: Policy) -> None:
+def _warn_of_existing(attributes: Attributes, cluster: Policy) -> None:
     """When a namespace's enforce level becomes stricter, warn about the existing Pods that violate it."""
     before, after = level_of(attributes.old, "enforce"), level_of(attributes.obj, "enforce")
     if before == after or LEVELS.index(after[0]) <= LEVELS.index(before[0]):
         return
     reasons: dict[str, list[str]] = {}
-    for pod in list(policy.peek_all("pods", attributes.obj["metadata"]["name"]))[:PODS_MAX]:
+    for pod in list(cluster.peek_all("pods", attributes.obj["metadata"]["name"]))[:PODS_MAX]:
         found = violations(pod, after[0])
         if found:
             reasons.setdefault(", ".join(violation.reason for violation in found), []).append(pod["metadata"]["name"])
@@ -98,8 +98,8 @@ def _warn_of_existing(attributes: Attributes, policy: Policy) -> None:
         request.warn(line)
 
 
-def _applies(policy: Policy, name: str) -> bool:
-    return not name or any(level_of(policy.peek("namespaces", "", name), mode)[0] != PRIVILEGED for mode in ("enforce", "warn"))
+def _applies(cluster: Policy, name: str) -> bool:
+    return not name or any(level_of(cluster.peek("namespaces", "", name), mode)[0] != PRIVILEGED for mode in ("enforce", "warn"))
 
 
-PLUGIN = Plugin("PodSecurity", (CREATE, UPDATE), ("namespaces", "pods", *TEMPLATES), validate=validate, applies=_applies)
+PLUGIN = Plugin("PodSecurity", (CREATE, UPDATE), ("namespaces", "pods", *TEMPLATE_PATHS), validate=validate, applies=_applies)

@@ -13,15 +13,15 @@ CLASSES = "priorityclasses.scheduling.k8s.io"
 PREEMPT = "PreemptLowerPriority"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Resolve the PriorityClass of a new Pod. An updated Pod keeps its priority."""
     pod: Object = attributes.obj
     if attributes.resource.name != "pods":
         return pod
     if attributes.operation == UPDATE:
-        return _carried_over(pod, attributes.old)
+        return _with_old_priority(pod, attributes.old)
     spec = pod.get("spec") or {}
-    name, value, preemption = _resolve(attributes, spec.get("priorityClassName") or "", policy)
+    name, value, preemption = _resolve(attributes, spec.get("priorityClassName") or "", cluster)
     given, given_policy = spec.get("priority"), spec.get("preemptionPolicy")
     if given is not None and given != value:
         what = f"the integer value of priority ({given}) must not be provided in pod spec; "
@@ -35,29 +35,29 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
     return pod if changes.items() <= spec.items() else {**pod, "spec": {**spec, **changes}}
 
 
-def _carried_over(pod: Object, old: Object) -> Object:
-    """A changed Pod keeps the resolved fields that its sender left out."""
+def _with_old_priority(pod: Object, old: Object) -> Object:
+    """Return an updated Pod with the old ``priority`` and ``preemptionPolicy`` where the update leaves them out."""
     spec, before = pod.get("spec") or {}, old.get("spec") or {}
     kept = {key: before[key] for key in ("priority", "preemptionPolicy") if spec.get(key) is None and before.get(key) is not None}
     return {**pod, "spec": {**spec, **kept}} if kept else pod
 
 
-def _resolve(attributes: Attributes, name: str, policy: Policy) -> tuple[str, int, str]:
+def _resolve(attributes: Attributes, name: str, cluster: Policy) -> tuple[str, int, str]:
     """The class name, value and preemption policy for a Pod whose ``priorityClassName`` is ``name``, which may be empty."""
     if name:
-        found = policy.peek(CLASSES, "", name)
+        found = cluster.peek(CLASSES, "", name)
         if found is None:
             raise refuse(attributes, f"no PriorityClass with name {name} was found")
         return name, found["value"], found.get("preemptionPolicy") or PREEMPT
     # Several defaults can only come from before this plugin was on; upstream takes the lowest value then.
-    defaults = [found for found in policy.peek_all(CLASSES) if found.get("globalDefault")]
+    defaults = [found for found in cluster.peek_all(CLASSES) if found.get("globalDefault")]
     if not defaults:
         return "", 0, PREEMPT
     chosen = min(defaults, key=lambda found: (found["value"], found["metadata"]["name"]))
     return chosen["metadata"]["name"], chosen["value"], chosen.get("preemptionPolicy") or PREEMPT
 
 
-def validate(attributes: Attributes, policy: Policy) -> None:
+def validate(attributes: Attributes, cluster: Policy) -> None:
     """Deny a second default PriorityClass, and the deletion of a system class."""
     if attributes.operation == DELETE:
         if attributes.name in SYSTEM_CLASSES:
@@ -65,7 +65,7 @@ def validate(attributes: Attributes, policy: Policy) -> None:
         return
     if attributes.resource.name != CLASSES or not attributes.obj.get("globalDefault"):
         return
-    for found in policy.peek_all(CLASSES):
+    for found in cluster.peek_all(CLASSES):
         name = found["metadata"]["name"]
         if found.get("globalDefault") and name != attributes.name:
             raise refuse(attributes, f"PriorityClass {name} is already marked as default. Only one default can exist")

@@ -9,8 +9,8 @@ from kubesim.types import Object
 CLASSES = "runtimeclasses.node.k8s.io"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Fill in what the Pod's RuntimeClass says."""
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
+    """Add the overhead, node selector and tolerations of the Pod's RuntimeClass. Deny the Pod if they conflict with its spec."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
     name = spec.get("runtimeClassName")
@@ -18,7 +18,7 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
         if spec.get("overhead"):
             raise refuse(attributes, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
         return pod
-    found = policy.peek(CLASSES, "", name)
+    found = cluster.peek(CLASSES, "", name)
     if found is None:
         raise refuse(attributes, f'pod rejected: RuntimeClass "{name}" not found')
     changes = {**_overhead(attributes, spec, found), **_scheduling(attributes, spec, found)}

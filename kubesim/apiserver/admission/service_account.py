@@ -13,19 +13,19 @@ ENFORCE = "kubernetes.io/enforce-mountable-secrets"
 DEFAULT_NAME = "default"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Fill in the account's name and the pull secrets of the account."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
     if "kubernetes.io/config.mirror" in (pod["metadata"].get("annotations") or ()):
         return pod
     name = spec.get("serviceAccountName") or DEFAULT_NAME
-    account = policy.peek("serviceaccounts", attributes.namespace, name)
+    account = cluster.peek("serviceaccounts", attributes.namespace, name)
     if account is None and name != DEFAULT_NAME:
         where = f"error looking up service account {attributes.namespace}/{name}"
         raise refuse(attributes, f'{where}: serviceaccount "{name}" not found')
     if account is not None and (account["metadata"].get("annotations") or {}).get(ENFORCE) == "true":
-        for why in _not_allowed(spec, account):
+        for why in _secret_violations(spec, account):
             raise refuse(attributes, why)
     changes: Object = {}
     if spec.get("serviceAccountName") != name:
@@ -37,9 +37,10 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
     return {**pod, "spec": {**spec, **changes}} if changes else pod
 
 
-def _not_allowed(spec: Object, account: Object) -> Iterator[str]:
+def _secret_violations(spec: Object, account: Object) -> Iterator[str]:
+    """Yield a message for each secret that the Pod uses but its ServiceAccount does not list."""
     secrets = {reference.get("name") for reference in account.get("secrets") or ()}
-    pulls = {reference.get("name") for reference in account.get("imagePullSecrets") or ()}
+    pull_secrets = {reference.get("name") for reference in account.get("imagePullSecrets") or ()}
     tail = f"is not allowed because service account {account['metadata']['name']} does not reference that"
     for volume in spec.get("volumes") or ():
         name = (volume.get("secret") or {}).get("secretName")
@@ -54,7 +55,7 @@ def _not_allowed(spec: Object, account: Object) -> Iterator[str]:
                     yield f'{where} secret.secretName="{name}" {tail} secret'
     for index, reference in enumerate(spec.get("imagePullSecrets") or ()):
         name = reference.get("name")
-        if name not in pulls:
+        if name not in pull_secrets:
             yield f'imagePullSecrets[{index}].name="{name}" {tail} imagePullSecret'
 
 

@@ -1,7 +1,7 @@
 """ServiceAccountRules: a Pod's ServiceAccount must exist, even ``default``, and a mirror Pod must not name one.
 
-This is the strict part of upstream's ServiceAccount plugin (plugin/pkg/admission/serviceaccount/admission.go). Only served clusters enable
-it, because an in-process cluster may have no controller that creates ``default``.
+This is the strict part of upstream's ServiceAccount plugin (plugin/pkg/admission/serviceaccount/admission.go). Only clusters that are
+served over HTTP enable it, because an in-process cluster may have no controller that creates ``default``.
 """
 
 
@@ -11,7 +11,7 @@ from kubesim.types import Object
 MIRROR = "kubernetes.io/config.mirror"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Deny a Pod that breaks these rules. It is a mutating step so that it runs before ``serviceAccountName`` is defaulted."""
     pod: Object = attributes.obj
     spec = pod["spec"]
@@ -20,7 +20,7 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
             raise refuse(attributes, "a mirror pod may not reference service accounts")
         return pod
     name = spec.get("serviceAccountName") or "default"
-    account = policy.peek("serviceaccounts", attributes.namespace, name)
+    account = cluster.peek("serviceaccounts", attributes.namespace, name)
     if account is None:
         where = f"error looking up service account {attributes.namespace}/{name}"
         raise refuse(attributes, f'{where}: serviceaccount "{name}" not found')

@@ -1,7 +1,7 @@
 """ServiceAccountToken: mounts the ServiceAccount's token into each container of a Pod.
 
-Only served clusters enable it, since simulated components read no token. The volume's name suffix is a hash instead of random, so that the
-Pods of a template keep sharing one ``spec``.
+Only clusters that are served over HTTP enable it, since simulated components read no token. The volume's name suffix is a hash instead of
+random, so that the Pods of a template keep sharing one ``spec`` object.
 
 Upstream: plugin/pkg/admission/serviceaccount/admission.go (mountServiceAccountToken).
 """
@@ -19,23 +19,23 @@ EXPIRATION_SECONDS = 3607
 PREFIX = "kube-api-access-"
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
     """Add the projected volume and its mounts, unless ``automountServiceAccountToken`` is false."""
     pod: Object = attributes.obj
     spec = pod["spec"]
-    if "kubernetes.io/config.mirror" in (pod["metadata"].get("annotations") or ()) or not _wanted(attributes, spec, policy):
+    if "kubernetes.io/config.mirror" in (pod["metadata"].get("annotations") or ()) or not _should_mount(attributes, spec, cluster):
         return pod
     name = next((volume["name"] for volume in spec.get("volumes") or () if volume["name"].startswith(PREFIX)), "")
     name = name or PREFIX + _suffix(attributes, spec)
     changed = {**spec}
     mounted = False
     for field in ("initContainers", "containers"):
-        containers = [_mounting(container, name) for container in spec.get(field) or ()]
+        containers = [_with_token_mount(container, name) for container in spec.get(field) or ()]
         if any(one is not other for one, other in zip(containers, spec.get(field) or ())):
             changed[field] = containers
             mounted = True
     if mounted and all(volume["name"] != name for volume in spec.get("volumes") or ()):
-        changed["volumes"] = [*(spec.get("volumes") or ()), {"name": name, "projected": _projected()}]
+        changed["volumes"] = [*(spec.get("volumes") or ()), {"name": name, "projected": _token_projection()}]
     return {**pod, "spec": changed} if mounted else pod
 
 
@@ -49,26 +49,26 @@ def _suffix(attributes: Attributes, spec: Object) -> str:
     return "".join(letters)
 
 
-def _wanted(attributes: Attributes, spec: Object, policy: Policy) -> bool:
+def _should_mount(attributes: Attributes, spec: Object, cluster: Policy) -> bool:
     """The Pod's ``automountServiceAccountToken``, or else its ServiceAccount's, or else True."""
     if spec.get("automountServiceAccountToken") is not None:
         return bool(spec["automountServiceAccountToken"])
-    account = policy.peek("serviceaccounts", attributes.namespace, spec.get("serviceAccountName") or "default")
+    account = cluster.peek("serviceaccounts", attributes.namespace, spec.get("serviceAccountName") or "default")
     return account is None or account.get("automountServiceAccountToken") is not False
 
 
-def _mounting(container: Object, name: str) -> Object:
+def _with_token_mount(container: Object, name: str) -> Object:
     mounts = container.get("volumeMounts") or ()
     if any(mount.get("mountPath") == MOUNT_PATH for mount in mounts):
         return container
     return {**container, "volumeMounts": [*mounts, {"name": name, "readOnly": True, "mountPath": MOUNT_PATH}]}
 
 
-def _projected() -> Object:
+def _token_projection() -> Object:
     token = {"serviceAccountToken": {"expirationSeconds": EXPIRATION_SECONDS, "path": "token"}}
-    authority = {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}}
+    root_ca = {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}}
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
-    return {"sources": [token, authority, {"downwardAPI": {"items": [namespace]}}], "defaultMode": 420}
+    return {"sources": [token, root_ca, {"downwardAPI": {"items": [namespace]}}], "defaultMode": 420}
 
 
 PLUGIN = Plugin("ServiceAccountToken", (CREATE,), ("pods",), mutate=mutate, of_template=True)

@@ -13,8 +13,8 @@ FINALIZERS = {
 }
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Add the finalizer of the kind, unless the object brings it."""
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
+    """Add the protection finalizer of the object's kind, unless the object has it already."""
     obj: Object = attributes.obj
     finalizer = FINALIZERS[attributes.resource.name]
     finalizers = obj["metadata"].get("finalizers") or []

@@ -7,16 +7,16 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Pol
 from kubesim.types import Object
 
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
-ALONE = [NOT_READY]  # shared by all nodes that have no other taint
+ONLY_NOT_READY = [NOT_READY]  # shared by all nodes that have no other taint
 
 
-def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Add the not-ready taint, unless the node brings it."""
+def mutate(attributes: Attributes, cluster: Policy) -> Object:
+    """Add the not-ready taint, unless the Node has it already."""
     node: Object = attributes.obj
     spec = node.get("spec") or {}
     taints = spec.get("taints")
     if not taints:
-        return {**node, "spec": {**spec, "taints": ALONE}}
+        return {**node, "spec": {**spec, "taints": ONLY_NOT_READY}}
     if any(taint.get("key") == NOT_READY["key"] and taint.get("effect") == NOT_READY["effect"] for taint in taints):
         return node
     return {**node, "spec": {**spec, "taints": [*taints, NOT_READY]}}

@@ -1,7 +1,7 @@
 """Runs a request through the configured admission policies and webhooks, which are compiled once after each change.
 
-Handlers check ``is_on`` first, and skip the rest while nothing is configured. ``mutate`` and ``validate`` are generators that yield webhook
-requests.
+Request handlers check ``is_on`` first, and skip dynamic admission while nothing is configured. ``mutate`` and ``validate`` are generators
+that yield the HTTP requests to webhooks and are resumed with the replies.
 
 Upstream: pkg/kubeapiserver/options/plugins.go (the order), apiserver/pkg/admission/reinvocation.go.
 """
@@ -14,10 +14,10 @@ from kubesim.api.cel.authorizer import Authorizer, Decision
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.dynamic import mutating, validating, webhooks
 from kubesim.apiserver.dynamic.expressions import bindings_of
-from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compiled, invocations
+from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compile_policies, invocations
 from kubesim.apiserver.dynamic.operation import DELETE, Operation, user_of
 from kubesim.apiserver.outside import Question
-from kubesim.apiserver.registry import CONFIGURED
+from kubesim.apiserver.registry import ADMISSION_CONFIG
 from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
 
@@ -40,12 +40,13 @@ class Dynamic:
 
     def __init__(self, storage: Storage, versions_of: Versions, admission: AdmissionChain) -> None:
         self._admission = admission
-        self.skips: Callable[[Question], bool] = lambda question: False  # whether a webhook is not to be called
+        self.skips: Callable[[Question], bool] = lambda call: False  # returns True for a webhook that is not to be called
         self._storage = storage
         self._versions_of = versions_of
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
         self.is_on = False
-        self.decide: Callable[..., Decision] = lambda user, facts: Decision(True)  # the HTTP server sets its authorizer here
+        # Backs the CEL variable ``authorizer``. It allows everything until the HTTP server installs its authorizer here.
+        self.decide: Callable[..., Decision] = lambda user, attributes: Decision(True)
         self._is_stale = True
         self._validating: tuple[Policy, ...] = ()
         self._mutating: tuple[Policy, ...] = ()
@@ -61,13 +62,13 @@ class Dynamic:
         """Compile what is configured. O(configuration)."""
         self._is_stale = False
 
-        def every(resource: str) -> list[Object]:
+        def objects_of(resource: str) -> list[Object]:
             return [] if PLUGINS.get(resource) in self._admission.disabled else self._storage.peek_all(resource)
 
-        self._validating = compiled(every(VALIDATING_POLICIES), every(VALIDATING_BINDINGS), validating.validations_of)
-        self._mutating = compiled(every(MUTATING_POLICIES), every(MUTATING_BINDINGS), mutating.mutations_of)
-        self._validating_hooks = webhooks.hooks_of(every(VALIDATING_HOOKS), False)
-        self._mutating_hooks = webhooks.hooks_of(every(MUTATING_HOOKS), True)
+        self._validating = compile_policies(objects_of(VALIDATING_POLICIES), objects_of(VALIDATING_BINDINGS), validating.validations_of)
+        self._mutating = compile_policies(objects_of(MUTATING_POLICIES), objects_of(MUTATING_BINDINGS), mutating.mutations_of)
+        self._validating_hooks = webhooks.hooks_of(objects_of(VALIDATING_HOOKS), False)
+        self._mutating_hooks = webhooks.hooks_of(objects_of(MUTATING_HOOKS), True)
         self.is_on = bool(self._validating or self._mutating or self._validating_hooks or self._mutating_hooks)
 
     # -- mutating and validating --
@@ -80,17 +81,17 @@ class Dynamic:
         """
         if self._is_stale:
             self._refresh()
-        if operation.resource.name not in CONFIGURED and (self._mutating or self._mutating_hooks):
-            rounds, hook_rounds = mutating.Rounds(), mutating.Rounds()
-            is_changed = yield from self._mutate_once(operation, rounds, hook_rounds, False)
+        if operation.resource.name not in ADMISSION_CONFIG and (self._mutating or self._mutating_hooks):
+            policy_state, hook_state = mutating.ReinvocationState(), mutating.ReinvocationState()
+            is_changed = yield from self._mutate_once(operation, policy_state, hook_state, False)
             if is_changed and operation.obj is not None:
-                after = operation.obj
+                before_builtin = operation.obj
                 if builtin is not None:
                     operation.obj = builtin(operation.obj)
-                if operation.obj != after:
-                    rounds.changed()
-                    hook_rounds.changed()
-                yield from self._mutate_once(operation, rounds, hook_rounds, True)
+                if operation.obj != before_builtin:
+                    policy_state.note_change()
+                    hook_state.note_change()
+                yield from self._mutate_once(operation, policy_state, hook_state, True)
         obj: Object = operation.obj
         return obj
 
@@ -98,15 +99,19 @@ class Dynamic:
         """Run the validating policies and webhooks. Raises the ApiError of the first that denies the request."""
         if self._is_stale:
             self._refresh()
-        if operation.resource.name in CONFIGURED:
+        if operation.resource.name in ADMISSION_CONFIG:
             return
         versions = self._versions(operation)
         if self._validating:
-            found = invocations(self._storage, self._validating, operation, versions)
-            validating.validate(operation, found, lambda invocation: self._bind(operation, invocation))
-        concerned = [(hook, version) for hook in self._validating_hooks if (version := self._version_to_call(hook, operation, versions))]
-        if concerned:
-            yield from webhooks.call_all(concerned, operation, self._uids.uuid)
+            policy_invocations = invocations(self._storage, self._validating, operation, versions)
+            validating.validate(operation, policy_invocations, lambda invocation: self._bind(operation, invocation))
+        matching = []
+        for hook in self._validating_hooks:
+            version = self._version_to_call(hook, operation, versions)
+            if version:
+                matching.append((hook, version))
+        if matching:
+            yield from webhooks.call_all(matching, operation, self._uids.uuid)
         self._add_audit_annotations(operation)
 
     def admit(self, operation: Operation) -> Generator[Any, Any, None]:
@@ -117,23 +122,27 @@ class Dynamic:
     # -- helpers --
 
     def _mutate_once(
-        self, operation: Operation, rounds: mutating.Rounds, hook_rounds: mutating.Rounds, is_reinvocation: bool
+        self, operation: Operation, policy_state: mutating.ReinvocationState, hook_state: mutating.ReinvocationState, is_reinvocation: bool
     ) -> Generator[Any, Any, bool]:
-        versions, is_changed = self._versions(operation), False
+        """Run one round of the mutating policies and then the mutating webhooks. Return whether the object has changed."""
+        versions = self._versions(operation)
+        is_changed = False
         kind = operation.resource.kind
 
-        def complete(obj: Object) -> Object:
-            if operation.part is not None:
-                return schema.clean(obj, operation.part.schema) if operation.part.schema else obj
+        def normalize(obj: Object) -> Object:
+            if operation.body_kind is not None:
+                return schema.clean(obj, operation.body_kind.schema) if operation.body_kind.schema else obj
             return kind.default(schema.clean(obj, kind.schema))
 
         if self._mutating:
-            found = invocations(self._storage, self._mutating, operation, versions)
-            is_changed = mutating.mutate(operation, found, lambda each: self._bind(operation, each), complete, rounds, is_reinvocation)
+            policy_invocations = invocations(self._storage, self._mutating, operation, versions)
+            is_changed = mutating.mutate(
+                operation, policy_invocations, lambda each: self._bind(operation, each), normalize, policy_state, is_reinvocation
+            )
             if is_changed:
-                hook_rounds.changed()
+                hook_state.note_change()
         for hook in self._mutating_hooks:
-            if is_reinvocation and hook.identity not in hook_rounds.again:
+            if is_reinvocation and hook.identity not in hook_state.to_reinvoke:
                 continue
             version = self._version_to_call(hook, operation, versions)
             if not version:
@@ -141,14 +150,14 @@ class Dynamic:
             verdict = yield from webhooks.call(hook, operation, version, self._uids.uuid())
             if verdict is not None and verdict.patch:
                 before = operation.obj
-                patched = webhooks.patched(hook, operation.shown(before, version), verdict.patch)
-                operation.obj = complete(patched if operation.part is not None else {**patched, "apiVersion": before["apiVersion"]})
+                patched = webhooks.patched(hook, operation.external_form(before, version), verdict.patch)
+                operation.obj = normalize(patched if operation.body_kind is not None else {**patched, "apiVersion": before["apiVersion"]})
                 if operation.obj != before:
                     is_changed = True
-                    hook_rounds.changed()
-                    rounds.changed()
-            if hook.given.get("reinvocationPolicy") == "IfNeeded":
-                hook_rounds.invoked.add(hook.identity)
+                    hook_state.note_change()
+                    policy_state.note_change()
+            if hook.config.get("reinvocationPolicy") == "IfNeeded":
+                hook_state.invoked.add(hook.identity)
         return is_changed
 
     def _versions(self, operation: Operation) -> Sequence[str]:
@@ -159,42 +168,44 @@ class Dynamic:
         return (kind.version, *(each for each in self._versions_of(kind.resource) if each != kind.version))
 
     def _version_to_call(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> str:
+        """Return the API version in which a webhook gets the object, or "" if it does not match or is skipped."""
         def bind(version: str) -> Object:
             return bindings_of(
-                operation.shown(operation.obj, version), operation.shown(operation.old, version), operation.admission_request(version),
-                authorizer=self._authorizer(operation),
+                operation.external_form(operation.obj, version), operation.external_form(operation.old, version),
+                operation.admission_request(version), authorizer=self._authorizer(operation),
             )  # fmt: skip
 
-        version = webhooks.concerned(hook, operation, versions, self._namespace, bind)
-        return "" if version and self.skips(webhooks.question_of(hook, {})) else version
+        version = webhooks.matching_version(hook, operation, versions, self._namespace, bind)
+        return "" if version and self.skips(webhooks.http_request_of(hook, {})) else version
 
     def _namespace(self, name: str) -> Object | None:
         return self._storage.peek("namespaces", "", name)
 
     def _bind(self, operation: Operation, invocation: Invocation) -> Object:
+        """Return the CEL variables for one invocation of a policy."""
         version = invocation.version
         namespace = self._namespace(operation.namespace) if operation.namespace and not operation.is_namespace else None
         return bindings_of(
-            operation.shown(operation.obj, version), operation.shown(operation.old, version), operation.admission_request(version),
-            params=invocation.params, namespace=namespace and _plain(namespace), authorizer=self._authorizer(operation),
-            variables=invocation.policy.variables,
+            operation.external_form(operation.obj, version), operation.external_form(operation.old, version),
+            operation.admission_request(version), params=invocation.params, namespace=namespace and _namespace_for_cel(namespace),
+            authorizer=self._authorizer(operation), variables=invocation.policy.variables,
         )  # fmt: skip
 
     def _authorizer(self, operation: Operation) -> Authorizer:
         kind = operation.resource.kind
-        facts = {
+        attributes = {
             "group": kind.group, "resource": kind.plural, "subresource": operation.subresource, "namespace": operation.namespace,
             "name": operation.name,
         }  # fmt: skip
-        return Authorizer(self.decide, user_of(operation.request), facts)
+        return Authorizer(self.decide, user_of(operation.request), attributes)
 
     def _add_audit_annotations(self, operation: Operation) -> None:
-        notes = operation.request.options.get("annotations")
-        if notes is not None:
-            notes.update(operation.annotations)
+        annotations = operation.request.options.get("annotations")
+        if annotations is not None:
+            annotations.update(operation.annotations)
 
 
-def _plain(namespace: Object) -> Object:
+def _namespace_for_cel(namespace: Object) -> Object:
     """A Namespace as CEL expressions see it, without ``managedFields`` and ``ownerReferences``."""
     metadata = {key: value for key, value in namespace["metadata"].items() if key not in ("managedFields", "ownerReferences")}
     return {**{key: namespace[key] for key in NAMESPACE_FIELDS if key in namespace}, "metadata": metadata}

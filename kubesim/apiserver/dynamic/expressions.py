@@ -48,18 +48,18 @@ class Variables(Mapping[str, Any]):
         self._expressions = expressions
         self._bindings = bindings
         self._budget = budget
-        self._known: dict[str, Any] = {}
+        self._values: dict[str, Any] = {}
 
     def __getitem__(self, name: str) -> Any:
-        if name not in self._known:
-            found = self._expressions[name]
+        if name not in self._values:
+            variable = self._expressions[name]
             try:
-                if found.program is None:
-                    raise cel.CelError(found.problem)
-                self._known[name] = found.program.evaluate(self._bindings, self._budget)
+                if variable.program is None:
+                    raise cel.CelError(variable.problem)
+                self._values[name] = variable.program.evaluate(self._bindings, self._budget)
             except cel.CelError as error:
-                self._known[name] = cel.CelError(f'composited variable "{name}" fails to evaluate: {error}')
-        value = self._known[name]
+                self._values[name] = cel.CelError(f'composited variable "{name}" fails to evaluate: {error}')
+        value = self._values[name]
         if isinstance(value, cel.CelError):
             raise value
         return value
@@ -93,34 +93,36 @@ def bindings_of(
 
 def with_variables(bindings: Mapping[str, Any], budget: Budget | None = None) -> tuple[Object, Budget]:
     """The bindings with lazily evaluated ``variables``, and the budget that they are charged to, which is new unless one is given."""
-    found, budget = dict(bindings), budget or Budget()
-    found["variables"] = Variables(bindings["variables"], found, budget)
-    return found, budget
+    budget = budget or Budget()
+    activation = dict(bindings)
+    activation["variables"] = Variables(bindings["variables"], activation, budget)
+    return activation, budget
 
 
-class Matched(NamedTuple):
+class MatchResult(NamedTuple):
     """The result of match conditions: whether all are true, or the error that prevents a decision."""
 
-    holds: bool
+    matches: bool
     error: str = ""
 
 
-def conditions_hold(conditions: Sequence[Expression], bindings: Mapping[str, Any], ignores_errors: bool) -> Matched:
+def match_conditions(conditions: Sequence[Expression], bindings: Mapping[str, Any], ignores_errors: bool) -> MatchResult:
     """Evaluate match conditions. One that is false means no match, even if others fail with errors."""
     errors: list[str] = []
-    is_false, budget = False, Budget(CONDITIONS_COST_MAX)
+    is_false = False
+    budget = Budget(CONDITIONS_COST_MAX)
     for condition in conditions:
         try:
             is_false |= condition.evaluate(bindings, budget) is False
         except cel.CelError as error:
             errors.append(str(error))
         except OutOfBudget as error:
-            return Matched(False, "" if ignores_errors else str(error))
+            return MatchResult(False, "" if ignores_errors else str(error))
     if is_false:
-        return Matched(False)
+        return MatchResult(False)
     if not errors:
-        return Matched(True)
+        return MatchResult(True)
     if ignores_errors:
-        return Matched(False)
-    return Matched(False, errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]")
+        return MatchResult(False)
+    return MatchResult(False, errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]")
 

@@ -19,13 +19,13 @@ FAIL, IGNORE = "Fail", "Ignore"
 
 
 class Policy(NamedTuple):
-    """A compiled policy with its bindings. ``parts`` are its validations or its mutations."""
+    """A compiled policy with its bindings. ``rules`` are its validations or its mutations."""
 
     obj: Object
     bindings: tuple[Object, ...]
     conditions: tuple[Expression, ...]
     variables: Mapping[str, Expression]
-    parts: tuple[Any, ...]
+    rules: tuple[Any, ...]
 
     @property
     def name(self) -> str:
@@ -33,13 +33,16 @@ class Policy(NamedTuple):
         return str(self.obj["metadata"]["name"])
 
     @property
-    def fails(self) -> bool:
+    def fails_closed(self) -> bool:
         """Whether an error denies the request: ``failurePolicy`` is not Ignore."""
         return self.obj["spec"].get("failurePolicy") != IGNORE
 
 
 class Invocation(NamedTuple):
-    """One evaluation of a policy, or the ``problem`` with its configuration. ``binding`` is None if that lies in the policy itself."""
+    """One evaluation of a policy, with one binding and one parameter object. ``version`` is the API version in which the policy matches.
+
+    If the policy or binding is misconfigured, ``problem`` is the error message. ``binding`` is None if the error is in the policy itself.
+    """
 
     policy: Policy
     binding: Object | None
@@ -55,18 +58,20 @@ class Invocation(NamedTuple):
         return self.policy.name, binding, metadata.get("namespace", ""), metadata.get("name", "")
 
 
-def compiled(policies: Iterable[Object], bindings: Iterable[Object], parts: Callable[[Object], Iterable[Any]]) -> tuple[Policy, ...]:
+def compile_policies(
+    policies: Iterable[Object], bindings: Iterable[Object], compile_rules: Callable[[Object], Iterable[Any]]
+) -> tuple[Policy, ...]:
     """Compile the policies that have at least one binding, keeping their order."""
     by_policy: dict[str, list[Object]] = {}
     for binding in bindings:
         by_policy.setdefault(binding["spec"].get("policyName", ""), []).append(binding)
     found = []
     for policy in policies:
-        bound, spec = by_policy.get(policy["metadata"]["name"]), policy["spec"]
-        if bound:
+        policy_bindings, spec = by_policy.get(policy["metadata"]["name"]), policy["spec"]
+        if policy_bindings:
             conditions = tuple(expression(each.get("expression", "")) for each in spec.get("matchConditions") or ())
             variables = {each["name"]: expression(each.get("expression", "")) for each in spec.get("variables") or ()}
-            found.append(Policy(policy, tuple(bound), conditions, variables, tuple(parts(spec))))
+            found.append(Policy(policy, tuple(policy_bindings), conditions, variables, tuple(compile_rules(spec))))
     return tuple(found)
 
 
@@ -108,6 +113,7 @@ class _BadParams(Exception):
 
 
 def _param_resource(storage: Storage, kind: Mapping[str, str] | None) -> tuple[Resource | None, str]:
+    """Return the resource that a policy's ``paramKind`` names, if any, and an error message, which is empty on success."""
     if kind is None:
         return None, ""
     found = storage.registry.by_type.get((kind.get("apiVersion", ""), kind.get("kind", "")))
@@ -134,8 +140,8 @@ def _params(storage: Storage, kind: Resource | None, reference: Mapping[str, Any
         found = [] if param is None else [param]
     else:
         matches = selectors.from_object(reference.get("selector") or {}).matches
-        listed = storage.peek_all(kind.name, namespace if kind.namespaced else "")
-        found = [each for each in listed if matches(each["metadata"].get("labels") or {})]
+        candidates = storage.peek_all(kind.name, namespace if kind.namespaced else "")
+        found = [each for each in candidates if matches(each["metadata"].get("labels") or {})]
     if not found and reference.get("parameterNotFoundAction") == "Deny":
         raise _BadParams("no params found for policy binding with `Deny` parameterNotFoundAction")
     return found

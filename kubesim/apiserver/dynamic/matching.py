@@ -11,7 +11,7 @@ from kubesim.api.errors import not_found
 from kubesim.apiserver.dynamic.operation import DELETE, Operation
 from kubesim.types import Object
 
-Namespaces = Callable[[str], Object | None]
+Namespaces = Callable[[str], Object | None]  # looks up a Namespace by name
 ALL = "*"
 
 
@@ -33,8 +33,8 @@ def rule_matches(rule: Mapping[str, Any], operation: Operation, version: str) ->
 
 
 def _resource_matches(wanted: str, plural: str, subresource: str) -> bool:
-    resource, _, part = wanted.partition("/")
-    return resource in (ALL, plural) and part in (ALL, subresource)
+    resource, _, wanted_subresource = wanted.partition("/")
+    return resource in (ALL, plural) and wanted_subresource in (ALL, subresource)
 
 
 def _scope_matches(scope: str, operation: Operation) -> bool:
@@ -46,9 +46,9 @@ def _scope_matches(scope: str, operation: Operation) -> bool:
 
 def version_of(rules: Iterable[Mapping[str, Any]], operation: Operation, versions: Sequence[str]) -> str:
     """The first of ``versions`` that a rule matches, or "". The request's own version comes first, followed by the equivalent ones."""
-    given = list(rules)
+    rule_list = list(rules)
     for version in versions:
-        if any(rule_matches(rule, operation, version) for rule in given):
+        if any(rule_matches(rule, operation, version) for rule in rule_list):
             return version
     return ""
 

@@ -13,7 +13,7 @@ from kubesim.api.errors import ApiError, forbidden
 from kubesim.api.fields import typed
 from kubesim.api.patch import PatchFailed, apply_operations
 from kubesim.api.schema import Field
-from kubesim.apiserver.dynamic.expressions import Expression, conditions_hold, expression, with_variables
+from kubesim.apiserver.dynamic.expressions import Expression, expression, match_conditions, with_variables
 from kubesim.apiserver.dynamic.invocations import Invocation
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.types import Object
@@ -29,7 +29,7 @@ class Mutation(NamedTuple):
     rule: Expression
 
 
-class Refusal(NamedTuple):
+class PolicyError(NamedTuple):
     """An error in the evaluation of a policy."""
 
     invocation: Invocation
@@ -37,81 +37,91 @@ class Refusal(NamedTuple):
     reason: str = ""
 
 
-class Rounds:
-    """Tracks reinvocation. ``invoked`` have run and have ``reinvocationPolicy: IfNeeded``; ``again`` must run in the second round."""
+class ReinvocationState:
+    """Tracks which mutating policies or webhooks must run a second time, by their ``identity``.
+
+    Attributes:
+        invoked: Those that have run and have ``reinvocationPolicy: IfNeeded``.
+        to_reinvoke: Those of ``invoked`` after which the object has changed.
+    """
 
     def __init__(self) -> None:
         self.invoked: set[tuple[str, ...]] = set()
-        self.again: set[tuple[str, ...]] = set()
+        self.to_reinvoke: set[tuple[str, ...]] = set()
 
-    def changed(self) -> None:
-        """Note a change of the object, which all that have run before must see."""
-        self.again |= self.invoked
+    def note_change(self) -> None:
+        """Record that the object has changed, so that everything invoked so far must run again."""
+        self.to_reinvoke |= self.invoked
 
 
-class _Mismatch(Exception):
+class _MutationFailed(Exception):
     """A mutation that cannot be applied."""
 
 
 def mutations_of(spec: Mapping[str, Any]) -> Iterator[Mutation]:
     """The mutations of a policy, compiled."""
-    for given in spec.get("mutations") or ():
-        type_ = given.get("patchType", "")
-        part = given.get("applyConfiguration" if type_ == APPLY else "jsonPatch") or {}
-        yield Mutation(type_, expression(part.get("expression", "")))
+    for entry in spec.get("mutations") or ():
+        type_ = entry.get("patchType", "")
+        source = entry.get("applyConfiguration" if type_ == APPLY else "jsonPatch") or {}
+        yield Mutation(type_, expression(source.get("expression", "")))
 
 
-Bind = Callable[[Invocation], Object]
-Complete = Callable[[Object], Object]
+Bind = Callable[[Invocation], Object]  # returns the CEL variables of an invocation
+Normalize = Callable[[Object], Object]
 
 
 def mutate(
-    operation: Operation, invocations: Iterable[Invocation], bind: Bind, complete: Complete, rounds: Rounds, is_reinvocation: bool
+    operation: Operation,
+    invocations: Iterable[Invocation],
+    bind: Bind,
+    normalize: Normalize,
+    reinvocation: ReinvocationState,
+    is_reinvocation: bool,
 ) -> bool:
     """Apply the policies to ``operation.obj``, and return whether it has changed. Raises ApiError if a policy fails.
 
-    ``complete`` decodes and defaults the object after each mutation.
+    ``normalize`` decodes and defaults the object after each mutation.
     """
-    refused: list[Refusal] = []
+    errors: list[PolicyError] = []
     before = operation.obj
     for invocation in invocations:
         policy = invocation.policy
         if invocation.problem:
-            refused.append(Refusal(invocation, invocation.problem))
+            errors.append(PolicyError(invocation, invocation.problem))
             continue
         bindings = bind(invocation)
-        matched = conditions_hold(policy.conditions, bindings, not policy.fails)
+        matched = match_conditions(policy.conditions, bindings, not policy.fails_closed)
         if matched.error:
-            refused.append(Refusal(invocation, matched.error, "Invalid"))
-        if not matched.holds or (is_reinvocation and invocation.identity not in rounds.again):
+            errors.append(PolicyError(invocation, matched.error, "Invalid"))
+        if not matched.matches or (is_reinvocation and invocation.identity not in reinvocation.to_reinvoke):
             continue
-        start = operation.obj
-        for mutation in policy.parts:
+        before_policy = operation.obj
+        for mutation in policy.rules:
             if operation.obj is None:
                 continue
             try:
-                operation.obj = complete(_mutated(operation, mutation, bind(invocation)))
-            except (cel.CelError, OutOfBudget, _Mismatch, ApiError) as error:
-                refused.append(Refusal(invocation, str(error), "Invalid"))
-        if operation.obj != start:
-            rounds.changed()
+                operation.obj = normalize(_mutated(operation, mutation, bind(invocation)))
+            except (cel.CelError, OutOfBudget, _MutationFailed, ApiError) as error:
+                errors.append(PolicyError(invocation, str(error), "Invalid"))
+        if operation.obj != before_policy:
+            reinvocation.note_change()
         if policy.obj["spec"].get("reinvocationPolicy") == "IfNeeded":
-            rounds.invoked.add(invocation.identity)
-    _refuse(operation, [each for each in refused if each.invocation.policy.fails])
+            reinvocation.invoked.add(invocation.identity)
+    _raise_errors(operation, [each for each in errors if each.invocation.policy.fails_closed])
     return operation.obj is not before and bool(operation.obj != before)
 
 
-def _refuse(operation: Operation, refused: list[Refusal]) -> None:
-    if not refused:
+def _raise_errors(operation: Operation, errors: list[PolicyError]) -> None:
+    if not errors:
         return
     texts = []
-    for each in refused:
+    for each in errors:
         binding = each.invocation.binding
         name = f"policy '{each.invocation.policy.name}'"
         head = f"{name} with binding '{binding['metadata']['name']}'" if binding is not None else name
         texts.append(f"{head} denied request: {each.message}")
     error = forbidden(operation.resource.name, operation.name or "Unknown", "")
-    raise ApiError(403, refused[0].reason or "Forbidden", texts[0], {**error.details, "causes": [{"message": text} for text in texts]})
+    raise ApiError(403, errors[0].reason or "Forbidden", texts[0], {**error.details, "causes": [{"message": text} for text in texts]})
 
 
 def _mutated(operation: Operation, mutation: Mutation, bindings: Mapping[str, Any]) -> Object:
@@ -119,21 +129,21 @@ def _mutated(operation: Operation, mutation: Mutation, bindings: Mapping[str, An
     obj: Object = operation.obj
     if mutation.type == JSON:
         if not isinstance(value, list):
-            raise _Mismatch("type mismatch: JSONPatchType.expression should evaluate to array")
+            raise _MutationFailed("type mismatch: JSONPatchType.expression should evaluate to array")
         return _json_patched(obj, value)
     if not isinstance(value, Struct) or value.type_name != OBJECT:
-        raise _Mismatch(f"unsupported return type from ApplyConfiguration expression: {cel.type_of(value)}")
-    schema = operation.resource.kind.schema if operation.part is None else operation.part.schema
+        raise _MutationFailed(f"unsupported return type from ApplyConfiguration expression: {cel.type_of(value)}")
+    schema = operation.resource.kind.schema if operation.body_kind is None else operation.body_kind.schema
     if not schema:
-        raise _Mismatch(f"error applying patch: no schema is known of {obj['kind']}")
-    return _applied(obj, value, schema)
+        raise _MutationFailed(f"error applying patch: no schema is known of {obj['kind']}")
+    return _merge_apply_configuration(obj, value, schema)
 
 
 def _json_patched(obj: Object, operations: list[Any]) -> Object:
     steps = []
     for each in operations:
         if not isinstance(each, Struct):
-            raise _Mismatch("type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch")
+            raise _MutationFailed("type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch")
         if isinstance(each.get("value"), Struct):
             _check_names(each["value"], each["value"].type_name)
         steps.append({key: to_json(value) for key, value in each.items() if key != "from" or value})
@@ -142,22 +152,23 @@ def _json_patched(obj: Object, operations: list[Any]) -> Object:
     except PatchFailed as failure:
         if failure.is_test:
             return obj  # a failed `test` operation skips the patch
-        raise _Mismatch(f"JSONPath: {failure}") from None
+        raise _MutationFailed(f"JSONPath: {failure}") from None
 
 
-def _applied(obj: Object, value: Struct, schema: str) -> Object:
+def _merge_apply_configuration(obj: Object, value: Struct, schema: str) -> Object:
+    """Merge an ApplyConfiguration into ``obj``, as server-side apply does. Raises _MutationFailed."""
     _check_names(value, OBJECT)
-    at = Field("@", ref=schema)
+    field_type = Field("@", ref=schema)
     patch = {**to_json(value), "apiVersion": obj["apiVersion"], "kind": obj["kind"]}
     try:
-        typed.check(patch, at)
+        typed.check(patch, field_type)
     except typed.Invalid as error:
-        raise _Mismatch(f"error applying patch: failed to convert patch object to typed object: {error}") from None
-    atomics = [*_atomics(patch, at, "")]
+        raise _MutationFailed(f"error applying patch: failed to convert patch object to typed object: {error}") from None
+    atomics = [*_atomic_paths(patch, field_type, "")]
     if atomics:
         why = f"may not mutate atomic arrays, maps or structs: {', '.join(atomics)}"
-        raise _Mismatch(f"error applying patch: invalid ApplyConfiguration: {why}")
-    merged: Object = typed.merge(obj, patch, at)
+        raise _MutationFailed(f"error applying patch: invalid ApplyConfiguration: {why}")
+    merged: Object = typed.merge(obj, patch, field_type)
     return merged
 
 
@@ -169,23 +180,23 @@ def _check_names(value: Any, path: str) -> None:
     elif isinstance(value, dict):
         if isinstance(value, Struct) and value.type_name != path:
             why = f'unexpected type name "{value.type_name}", expected "{path}", which matches field name path from root Object type'
-            raise _Mismatch(f"type mismatch: {why}")
+            raise _MutationFailed(f"type mismatch: {why}")
         for key, item in value.items():
             _check_names(item, f"{path}.{key}")
 
 
-def _atomics(value: Any, at: Field, path: str) -> Iterator[str]:
+def _atomic_paths(value: Any, field_type: Field, path: str) -> Iterator[str]:
     """The paths of the atomic lists and maps in a patch."""
     if not isinstance(value, dict | list):
         return
-    shape = typed.shape_of(at, value)
+    shape = typed.shape_of(field_type, value)
     if shape.atomic and shape.kind != "scalar" and path:
         yield path
         return
     if isinstance(value, dict) and shape.kind == "map":
         for key, item in value.items():
             inner = (shape.fields or {}).get(key, shape.item)
-            yield from _atomics(item, inner, f"{path}.{key}")
+            yield from _atomic_paths(item, inner, f"{path}.{key}")
     elif isinstance(value, list) and shape.kind == "list":
         for index, item in enumerate(value):
-            yield from _atomics(item, shape.item, f"{path}[{index}]")
+            yield from _atomic_paths(item, shape.item, f"{path}[{index}]")

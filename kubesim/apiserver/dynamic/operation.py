@@ -14,7 +14,7 @@ from kubesim.types import Object
 CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 
 
-class Part(NamedTuple):
+class BodyKind(NamedTuple):
     """The kind of a subresource's body, where that is not the object itself. ``schema`` is "" if upstream publishes none."""
 
     group: str
@@ -22,14 +22,14 @@ class Part(NamedTuple):
     schema: str = ""
 
 
-PARTS = {
-    "scale": Part("autoscaling", "Scale", "io.k8s.api.autoscaling.v1.Scale"),
-    "eviction": Part("policy", "Eviction", "io.k8s.api.policy.v1.Eviction"),
-    "binding": Part("", "Binding", "io.k8s.api.core.v1.Binding"),
-    "token": Part("authentication.k8s.io", "TokenRequest", "io.k8s.api.authentication.v1.TokenRequest"),
-    "exec": Part("", "PodExecOptions"),
-    "attach": Part("", "PodAttachOptions"),
-    "portforward": Part("", "PodPortForwardOptions"),
+BODY_KINDS = {
+    "scale": BodyKind("autoscaling", "Scale", "io.k8s.api.autoscaling.v1.Scale"),
+    "eviction": BodyKind("policy", "Eviction", "io.k8s.api.policy.v1.Eviction"),
+    "binding": BodyKind("", "Binding", "io.k8s.api.core.v1.Binding"),
+    "token": BodyKind("authentication.k8s.io", "TokenRequest", "io.k8s.api.authentication.v1.TokenRequest"),
+    "exec": BodyKind("", "PodExecOptions"),
+    "attach": BodyKind("", "PodAttachOptions"),
+    "portforward": BodyKind("", "PodPortForwardOptions"),
 }
 OPTIONS = {CREATE: "CreateOptions", UPDATE: "UpdateOptions", DELETE: "DeleteOptions"}
 OPTION_NAMES = ("gracePeriodSeconds", "preconditions", "orphanDependents", "propagationPolicy", "fieldManager", "fieldValidation", "force")
@@ -38,7 +38,7 @@ OPTION_NAMES = ("gracePeriodSeconds", "preconditions", "orphanDependents", "prop
 class Operation:
     """One request under admission. ``obj`` is None for DELETE and ``old`` for CREATE. Mutating policies and webhooks replace ``obj``."""
 
-    __slots__ = ("_shown", "annotations", "name", "namespace", "obj", "old", "operation", "request", "resource", "subresource")
+    __slots__ = ("_external_forms", "annotations", "name", "namespace", "obj", "old", "operation", "request", "resource", "subresource")
 
     def __init__(
         self, operation: str, resource: Resource, request: Request, obj: Object | None, old: Object | None, name: str | None = None
@@ -52,12 +52,12 @@ class Operation:
         self.obj: Any = obj
         self.old: Any = old
         self.annotations: dict[str, str] = {}
-        self._shown: dict[int, tuple[Object, Object]] = {}
+        self._external_forms: dict[int, tuple[Object, Object]] = {}  # id(object) -> (the object, the same with Go's zero values filled in)
 
     @property
-    def part(self) -> Part | None:
+    def body_kind(self) -> BodyKind | None:
         """The kind of the request's body; None if it is the object itself."""
-        return Part("", f"{self.resource.kind.kind}ProxyOptions") if self.subresource == "proxy" else PARTS.get(self.subresource)
+        return BodyKind("", f"{self.resource.kind.kind}ProxyOptions") if self.subresource == "proxy" else BODY_KINDS.get(self.subresource)
 
     @property
     def is_dry(self) -> bool:
@@ -74,44 +74,47 @@ class Operation:
         """Whether the object is a Namespace."""
         return self.resource.name == "namespaces"
 
-    def shown(self, obj: Object | None, version: str) -> Object | None:
+    def external_form(self, obj: Object | None, version: str) -> Object | None:
         """An object as expressions and webhooks see it: in the version that they match, with the zero values that Go encodes."""
         if obj is None:
             return None
         kind = self.resource.kind
-        known = self._shown.get(id(obj))
-        found = known[1] if known is not None else complete(obj, kind.schema) if self.part is None else obj
-        self._shown[id(obj)] = (obj, found)  # keeps the object alive, so that its id is not used again
-        if version != kind.version and self.part is None:
-            return {**found, "apiVersion": f"{kind.group}/{version}"}
-        return found
+        cached = self._external_forms.get(id(obj))
+        if cached is not None:
+            _, filled = cached
+        else:
+            filled = complete(obj, kind.schema) if self.body_kind is None else obj
+        self._external_forms[id(obj)] = (obj, filled)  # keeps the object alive, so that its id is not reused
+        if version != kind.version and self.body_kind is None:
+            return {**filled, "apiVersion": f"{kind.group}/{version}"}
+        return filled
 
     def kind_in(self, version: str) -> Object:
         """The GroupVersionKind of the object in a version of the resource."""
-        kind, part = self.resource.kind, self.part
-        if part is not None:
-            return {"group": part.group, "version": "v1", "kind": part.kind}
+        kind, body_kind = self.resource.kind, self.body_kind
+        if body_kind is not None:
+            return {"group": body_kind.group, "version": "v1", "kind": body_kind.kind}
         return {"group": kind.group, "version": version, "kind": kind.kind}
 
     def admission_request(self, version: str, uid: str = "", with_objects: bool = False) -> Object:
-        """The AdmissionRequest; expressions see it without the objects, hooks with them."""
+        """Build the AdmissionRequest. CEL expressions get it without the objects, and webhooks with them."""
         kind = self.resource.kind
-        given = {"group": kind.group, "version": version, "resource": kind.plural}
-        requested = {**given, "version": kind.version}
-        found: Object = {"uid": uid, "kind": self.kind_in(version), "resource": given}
+        matched = {"group": kind.group, "version": version, "resource": kind.plural}
+        requested = {**matched, "version": kind.version}
+        result: Object = {"uid": uid, "kind": self.kind_in(version), "resource": matched}
         if self.subresource:
-            found["subResource"] = self.subresource
-        found |= {"requestKind": self.kind_in(kind.version), "requestResource": requested}
+            result["subResource"] = self.subresource
+        result |= {"requestKind": self.kind_in(kind.version), "requestResource": requested}
         if self.subresource:
-            found["requestSubResource"] = self.subresource
+            result["requestSubResource"] = self.subresource
         if self.name:
-            found["name"] = self.name
+            result["name"] = self.name
         if self.namespace:
-            found["namespace"] = self.namespace
-        found |= {"operation": self.operation, "userInfo": user_of(self.request)}
+            result["namespace"] = self.namespace
+        result |= {"operation": self.operation, "userInfo": user_of(self.request)}
         if with_objects:
-            found |= {"object": self.shown(self.obj, version), "oldObject": self.shown(self.old, version)}
-        return {**found, "dryRun": self.is_dry, "options": self._options()}
+            result |= {"object": self.external_form(self.obj, version), "oldObject": self.external_form(self.old, version)}
+        return {**result, "dryRun": self.is_dry, "options": self._options()}
 
     def _options(self) -> Object | None:
         name = OPTIONS.get(self.operation)
@@ -119,11 +122,11 @@ class Operation:
             name = "PatchOptions"
         if name is None:
             return None
-        given = self.request.options
-        found: Object = {"kind": name, "apiVersion": "meta.k8s.io/v1"}
+        options = self.request.options
+        result: Object = {"kind": name, "apiVersion": "meta.k8s.io/v1"}
         if self.is_dry:
-            found["dryRun"] = ["All"]
-        return found | {key: given[key] for key in OPTION_NAMES if given.get(key) is not None and given[key] != ""}
+            result["dryRun"] = ["All"]
+        return result | {key: options[key] for key in OPTION_NAMES if options.get(key) is not None and options[key] != ""}
 
 
 def user_of(request: Request) -> Mapping[str, Any]:

@@ -1,4 +1,7 @@
-"""Webhooks behind simulated Pods. Such a Pod runs no code and cannot answer, so its webhook is skipped with one warning."""
+"""Decides whether a webhook is skipped because only simulated Pods are behind its Service.
+
+A simulated Pod runs no code and cannot respond, so every call would fail. The webhook is skipped instead, with one warning per Service.
+"""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -17,25 +20,25 @@ WARNING = (
 
 
 class SimulatedWebhooks:
-    """Decides which webhooks to skip. Nothing is skipped until a listener is added, which a cluster with simulated Pods does."""
+    """Decides which webhooks to skip. ``listeners`` receive the warnings; nothing is skipped while there is no listener."""
 
     def __init__(self) -> None:
         self.listeners: list[Callable[[Problem], object]] = []
-        self.programs: list[Callable[[Any], bool]] = []  # each tells whether a local program answers a call
+        self.programs: list[Callable[[Any], bool]] = []  # each returns whether a program on this machine serves a webhook call
         self._reported: set[tuple[str, str]] = set()
 
-    def has_program(self, question: Any) -> bool:
-        """Whether a local program answers a call in place of the Pods."""
-        return any(serves(question) for serves in self.programs)
+    def has_program(self, call: Any) -> bool:
+        """Whether a real program on this machine, such as an operator, serves a call in place of the Pods."""
+        return any(serves(call) for serves in self.programs)
 
     def skips(self, cluster: Policy, namespace: str, name: str) -> bool:
         """Whether a Service is backed, or will be backed, only by simulated Pods."""
         if not self.listeners:
             return False
-        found = cluster.peek("services", namespace, name)
-        if found is None or ADDRESS in (found["metadata"].get("annotations") or ()) or found["spec"].get("type") == "ExternalName":
+        service = cluster.peek("services", namespace, name)
+        if service is None or ADDRESS in (service["metadata"].get("annotations") or ()) or service["spec"].get("type") == "ExternalName":
             return False
-        selector = (found["spec"].get("selector") or {}).items()
+        selector = (service["spec"].get("selector") or {}).items()
         if not selector or not any(selector <= labels.items() for labels in _pod_labels(cluster, namespace)):
             return False
         if (namespace, name) not in self._reported:

@@ -1,7 +1,8 @@
 """Admission webhooks: matching, building the AdmissionReview, and checking the response, with upstream's error messages.
 
-The generators here yield the HTTP requests; see ``outside.py``. Mutating webhooks are called one after another, and validating ones in
-parallel. If several deny a request, the first in configuration order is reported, whereas upstream reports the first to respond.
+``call`` and ``call_all`` are generators that yield ``("ask", HTTP requests)`` and are resumed with the replies. Mutating webhooks are
+called one after another, and validating ones in parallel. If several deny a request, the first in configuration order is reported, whereas
+upstream reports the first to respond.
 
 Upstream: apiserver/pkg/admission/plugin/webhook (generic/webhook.go, mutating/dispatcher.go, validating/dispatcher.go,
 request/admissionreview.go, errors/statuserror.go), client-go/rest/request.go (what it makes of a reply).
@@ -16,7 +17,7 @@ import orjson
 
 from kubesim.api.errors import ApiError, bad_request, forbidden
 from kubesim.api.patch import PatchFailed, apply_operations
-from kubesim.apiserver.dynamic.expressions import Expression, conditions_hold, expression
+from kubesim.apiserver.dynamic.expressions import Expression, expression, match_conditions
 from kubesim.apiserver.dynamic.matching import Namespaces, namespace_matches, object_matches, version_of
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.outside import Question, Reply
@@ -28,7 +29,7 @@ GROUP = "admission.k8s.io"
 VERSIONS = ("v1", "v1beta1")
 IGNORE, EXACT = "Ignore", "Exact"
 NAMES = ("object", "oldObject", "request", "authorizer", "params", "namespaceObject", "variables")
-REFUSALS = {  # client-go's message for a status code, if the body is not a Status
+STATUS_MESSAGES = {  # client-go's message for a status code, if the body is not a Status
     400: "the server rejected our request for an unknown reason",
     401: "the server has asked for the client to provide credentials",
     403: "unknown",
@@ -44,28 +45,28 @@ REFUSALS = {  # client-go's message for a status code, if the body is not a Stat
 
 
 class Hook(NamedTuple):
-    """One webhook, with its match conditions compiled. ``place`` is its index in the configuration, and ``given`` its entry there."""
+    """One webhook, with its match conditions compiled. ``config`` is the entry at ``position`` in the ``webhooks`` of its configuration."""
 
     configuration: str
-    place: int
-    given: Mapping[str, Any]
+    position: int
+    config: Mapping[str, Any]
     conditions: tuple[Expression, ...]
     is_mutating: bool
 
     @property
     def name(self) -> str:
         """The webhook's name."""
-        return str(self.given["name"])
+        return str(self.config["name"])
 
     @property
     def ignores_failures(self) -> bool:
         """Whether the request is admitted if the call fails: ``failurePolicy`` is Ignore."""
-        return self.given.get("failurePolicy") == IGNORE
+        return self.config.get("failurePolicy") == IGNORE
 
     @property
     def identity(self) -> tuple[str, ...]:
         """The key under which it is tracked for reinvocation."""
-        return self.configuration, str(self.place), self.name
+        return self.configuration, str(self.position), self.name
 
 
 class CallFailed(Exception):
@@ -76,69 +77,69 @@ def hooks_of(configurations: Iterable[Object], is_mutating: bool) -> tuple[Hook,
     """The webhooks of all configurations, ordered by configuration name."""
     found = []
     for configuration in sorted(configurations, key=lambda each: str(each["metadata"]["name"])):
-        for index, given in enumerate(configuration.get("webhooks") or ()):
-            conditions = tuple(expression(each.get("expression", ""), NAMES) for each in given.get("matchConditions") or ())
-            found.append(Hook(configuration["metadata"]["name"], index, given, conditions, is_mutating))
+        for index, config in enumerate(configuration.get("webhooks") or ()):
+            conditions = tuple(expression(each.get("expression", ""), NAMES) for each in config.get("matchConditions") or ())
+            found.append(Hook(configuration["metadata"]["name"], index, config, conditions, is_mutating))
     return tuple(found)
 
 
-Bind = Callable[[str], Object]
+Bind = Callable[[str], Object]  # returns the CEL variables of the request in an API version
 
 
-def concerned(hook: Hook, operation: Operation, versions: Sequence[str], namespaces: Namespaces, bind: Bind) -> str:
+def matching_version(hook: Hook, operation: Operation, versions: Sequence[str], namespaces: Namespaces, bind: Bind) -> str:
     """The version in which a webhook matches the request, or "" if it does not. Raises ApiError 403 or 404."""
-    given = hook.given
-    usable = versions[:1] if given.get("matchPolicy") == EXACT else versions
-    version = version_of(given.get("rules") or (), operation, usable)
-    if not version or not namespace_matches(given.get("namespaceSelector"), operation, namespaces):
+    config = hook.config
+    usable = versions[:1] if config.get("matchPolicy") == EXACT else versions
+    version = version_of(config.get("rules") or (), operation, usable)
+    if not version or not namespace_matches(config.get("namespaceSelector"), operation, namespaces):
         return ""
-    if not object_matches(given.get("objectSelector"), operation):
+    if not object_matches(config.get("objectSelector"), operation):
         return ""
     if hook.conditions:
-        matched = conditions_hold(hook.conditions, bind(version), hook.ignores_failures)
+        matched = match_conditions(hook.conditions, bind(version), hook.ignores_failures)
         if matched.error:
             raise forbidden(operation.resource.name, operation.name or "Unknown", matched.error)
-        if not matched.holds:
+        if not matched.matches:
             return ""
     return version
 
 
-def question_of(hook: Hook, review: Object) -> Question:
+def http_request_of(hook: Hook, review: Object) -> Question:
     """The HTTP request that posts a review to a webhook."""
-    client, seconds = hook.given["clientConfig"], hook.given.get("timeoutSeconds") or 10
-    return posted(client, review, seconds)
+    client, timeout_seconds = hook.config["clientConfig"], hook.config.get("timeoutSeconds") or 10
+    return posted(client, review, timeout_seconds)
 
 
-def posted(client: Mapping[str, Any], document: Object, seconds: int) -> Question:
-    """The HTTP request that posts a document to a ``clientConfig``, of an admission or a conversion webhook."""
+def posted(client: Mapping[str, Any], document: Object, timeout_seconds: int) -> Question:
+    """Build the HTTP request that posts ``document`` to the ``clientConfig`` of an admission or conversion webhook."""
     service = client.get("service")
-    where: tuple[str, str, int] | None = None
+    service_reference: tuple[str, str, int] | None = None
     if service is not None:
         port = service.get("port") or 443
-        where = (service["namespace"], service["name"], port)
+        service_reference = (service["namespace"], service["name"], port)
         path = service.get("path") or "/"
-        url = f"https://{where[1]}.{where[0]}.svc:{port}{path if path.startswith('/') else '/' + path}"
+        url = f"https://{service['name']}.{service['namespace']}.svc:{port}{path if path.startswith('/') else '/' + path}"
     else:
         url = client["url"]
-    url += f"{'&' if '?' in url else '?'}timeout={seconds}s"
+    url += f"{'&' if '?' in url else '?'}timeout={timeout_seconds}s"
     try:
-        authority = b64decode(client.get("caBundle") or "")
+        ca_bundle = b64decode(client.get("caBundle") or "")
     except (BadBase64, ValueError):
-        authority = b""
-    return Question(url, document, where, authority, seconds * SECOND)
+        ca_bundle = b""
+    return Question(url, document, service_reference, ca_bundle, timeout_seconds * SECOND)
 
 
 def review_of(hook: Hook, operation: Operation, version: str, uid: str) -> Object:
     """The AdmissionReview for a webhook, in the first of its ``admissionReviewVersions`` that is supported."""
-    review_version = next((each for each in hook.given.get("admissionReviewVersions") or VERSIONS if each in VERSIONS), "v1")
+    review_version = next((each for each in hook.config.get("admissionReviewVersions") or VERSIONS if each in VERSIONS), "v1")
     request = operation.admission_request(version, uid, with_objects=True)
     return {"kind": REVIEW, "apiVersion": f"{GROUP}/{review_version}", "request": request}
 
 
-def document_of(question: Question, reply: Reply) -> Object:
+def document_of(http_request: Question, reply: Reply) -> Object:
     """Parse a reply as a JSON object. Raises CallFailed with client-go's message."""
     if reply.failure:
-        raise CallFailed(f'Post "{question.url}": {reply.failure}')
+        raise CallFailed(f'Post "{http_request.url}": {reply.failure}')
     if not 200 <= reply.status < 300:
         raise CallFailed(_status_text(reply))
     if not reply.body:
@@ -146,7 +147,7 @@ def document_of(question: Question, reply: Reply) -> Object:
     try:
         found = orjson.loads(reply.body)
     except orjson.JSONDecodeError as error:
-        raise CallFailed(f"couldn't get version/kind; json parse error: {_go_syntax(reply.body, error)}") from None
+        raise CallFailed(f"couldn't get version/kind; json parse error: {_go_syntax_error(reply.body, error)}") from None
     if not isinstance(found, dict):
         kind = {list: "array", str: "string", bool: "bool"}.get(type(found), "number")
         what = "struct { APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }"
@@ -154,7 +155,8 @@ def document_of(question: Question, reply: Reply) -> Object:
     return found
 
 
-def _go_syntax(body: bytes, error: orjson.JSONDecodeError) -> str:
+def _go_syntax_error(body: bytes, error: orjson.JSONDecodeError) -> str:
+    """Return the message that Go's JSON parser gives for a syntax error."""
     text = body.decode(errors="replace")
     if error.pos >= len(text.rstrip()):
         return "unexpected end of JSON input"
@@ -163,6 +165,7 @@ def _go_syntax(body: bytes, error: orjson.JSONDecodeError) -> str:
 
 
 def _status_text(reply: Reply) -> str:
+    """Return client-go's error message for a reply whose status is not 2xx."""
     try:
         body = orjson.loads(reply.body)
         if isinstance(body, dict) and body.get("kind") == "Status" and body.get("message"):
@@ -170,8 +173,8 @@ def _status_text(reply: Reply) -> str:
     except orjson.JSONDecodeError:
         pass
     text = reply.body.decode(errors="replace").strip()
-    if reply.status in REFUSALS and not (reply.status == 503 and text):
-        return REFUSALS[reply.status]
+    if reply.status in STATUS_MESSAGES and not (reply.status == 503 and text):
+        return STATUS_MESSAGES[reply.status]
     if reply.status in (429, 503) or reply.status >= 500:
         quoted = orjson.dumps(text or "unknown").decode()
         return f"an error on the server ({quoted}) has prevented the request from succeeding"
@@ -186,18 +189,18 @@ class Verdict(NamedTuple):
     patch: list[Any]
 
 
-def verdict_of(hook: Hook, review: Object, answer: Object) -> Verdict:
+def verdict_of(hook: Hook, review: Object, document: Object) -> Verdict:
     """The response of an AdmissionReview, checked. Raises CallFailed."""
-    response, uid = answer.get("response"), review["request"]["uid"]
+    response, uid = document.get("response"), review["request"]["uid"]
     is_beta = review["apiVersion"].endswith("beta1")
     if not isinstance(response, dict):
         raise CallFailed("webhook response was absent")
     if not is_beta:
         if response.get("uid", "") != uid:
             raise CallFailed(f"expected response.uid={_quoted(uid)}, got {_quoted(response.get('uid', ''))}")
-        group, _, version = str(answer.get("apiVersion", "")).rpartition("/")
-        if (answer.get("apiVersion"), answer.get("kind")) != (review["apiVersion"], REVIEW):
-            got = f"{group}/{version}, Kind={answer.get('kind', '')}"
+        group, _, version = str(document.get("apiVersion", "")).rpartition("/")
+        if (document.get("apiVersion"), document.get("kind")) != (review["apiVersion"], REVIEW):
+            got = f"{group}/{version}, Kind={document.get('kind', '')}"
             raise CallFailed(f"expected webhook response of {GROUP}/v1, Kind={REVIEW}, got {got}")
     patch, type_ = response.get("patch") or "", response.get("patchType")
     if hook.is_mutating:
@@ -212,7 +215,7 @@ def verdict_of(hook: Hook, review: Object, answer: Object) -> Verdict:
             raise CallFailed("validating webhook may not return response.patch")
         if type_ is not None:
             raise CallFailed("validating webhook may not return response.patchType")
-    return Verdict(response.get("allowed") is True, response.get("status") or {}, _patch(patch) if hook.is_mutating else [])
+    return Verdict(response.get("allowed") is True, response.get("status") or {}, _decode_patch(patch) if hook.is_mutating else [])
 
 
 def _quoted(text: Any) -> str:
@@ -223,7 +226,7 @@ class BadPatch(CallFailed):
     """A response's patch cannot be decoded."""
 
 
-def _patch(text: str) -> list[Any]:
+def _decode_patch(text: str) -> list[Any]:
     if not text:
         return []
     try:
@@ -236,7 +239,7 @@ def _patch(text: str) -> list[Any]:
     return found
 
 
-def rejection(hook: Hook, result: Mapping[str, Any]) -> ApiError:
+def denial_error(hook: Hook, result: Mapping[str, Any]) -> ApiError:
     """The error for a denied request. It has the webhook's own status code, but at least 400."""
     denied = f'admission webhook "{hook.name}" denied the request'
     why = result.get("message") or result.get("reason")
@@ -247,38 +250,38 @@ def rejection(hook: Hook, result: Mapping[str, Any]) -> ApiError:
     )  # fmt: skip
 
 
-def unreachable(hook: Hook, why: str) -> ApiError:
+def call_failure_error(hook: Hook, why: str) -> ApiError:
     """The error for a failed call of a webhook whose ``failurePolicy`` is Fail."""
     message = f'failed calling webhook "{hook.name}": {why}'
     return ApiError(500, "InternalError", f"Internal error occurred: {message}", {"causes": [{"message": message}]})
 
 
-class Ask(NamedTuple):
+class PreparedCall(NamedTuple):
     """A prepared call: the webhook, its AdmissionReview and the HTTP request."""
 
     hook: Hook
     review: Object
-    question: Question
+    http_request: Question
 
 
-def asking(hook: Hook, operation: Operation, version: str, uid: str) -> Ask:
+def prepare_call(hook: Hook, operation: Operation, version: str, uid: str) -> PreparedCall:
     """Prepare a call. Raises ApiError 400 for a dry run if the webhook has side effects."""
-    if operation.is_dry and hook.given.get("sideEffects") not in ("None", "NoneOnDryRun"):
+    if operation.is_dry and hook.config.get("sideEffects") not in ("None", "NoneOnDryRun"):
         raise bad_request(f'admission webhook "{hook.name}" does not support dry run')
     review = review_of(hook, operation, version, uid)
-    return Ask(hook, review, question_of(hook, review))
+    return PreparedCall(hook, review, http_request_of(hook, review))
 
 
-def decided(ask: Ask, operation: Operation, reply: Reply) -> Verdict | None:
+def interpret_reply(prepared: PreparedCall, operation: Operation, reply: Reply) -> Verdict | None:
     """Interpret a reply. Returns None for an ignored failure. Raises ApiError if the request is denied, or the failure is not ignored."""
-    hook, review, question = ask
+    hook, review, http_request = prepared
     try:
         try:
-            answer = document_of(question, reply)
+            document = document_of(http_request, reply)
         except CallFailed as failure:
             raise CallFailed(f"failed to call webhook: {failure}") from None
         try:
-            verdict = verdict_of(hook, review, answer)
+            verdict = verdict_of(hook, review, document)
         except BadPatch:
             raise
         except CallFailed as failure:
@@ -286,39 +289,39 @@ def decided(ask: Ask, operation: Operation, reply: Reply) -> Verdict | None:
     except CallFailed as failure:
         if hook.ignores_failures:
             kind = "mutation" if hook.is_mutating else "validating"
-            operation.annotations[f"failed-open.{kind}.webhook.admission.k8s.io/round_0_index_{hook.place}"] = hook.name
+            operation.annotations[f"failed-open.{kind}.webhook.admission.k8s.io/round_0_index_{hook.position}"] = hook.name
             return None
-        raise unreachable(hook, str(failure)) from None
-    response = answer["response"]
+        raise call_failure_error(hook, str(failure)) from None
+    response = document["response"]
     for key, value in (response.get("auditAnnotations") or {}).items():
         operation.annotations[f"{hook.name}/{key}"] = value
     for text in response.get("warnings") or ():
         operation.request.warn(text)
     if not verdict.allowed:
-        raise rejection(hook, verdict.result)
+        raise denial_error(hook, verdict.result)
     return verdict
 
 
 def call(hook: Hook, operation: Operation, version: str, uid: str) -> Generator[Any, Any, Verdict | None]:
-    """Call one webhook. Returns and raises as ``decided``."""
-    ask = asking(hook, operation, version, uid)
-    reply = yield ("ask", ask.question)
-    return decided(ask, operation, reply)
+    """Call one webhook. Returns and raises as ``interpret_reply``."""
+    prepared = prepare_call(hook, operation, version, uid)
+    reply = yield ("ask", prepared.http_request)
+    return interpret_reply(prepared, operation, reply)
 
 
-def call_all(concerned: Sequence[tuple[Hook, str]], operation: Operation, draw_uid: Callable[[], str]) -> Generator[Any, Any, None]:
+def call_all(matching: Sequence[tuple[Hook, str]], operation: Operation, draw_uid: Callable[[], str]) -> Generator[Any, Any, None]:
     """Call webhooks in parallel and wait for all. Raises the first ApiError in configuration order."""
-    asks: list[Ask] = []
+    calls: list[PreparedCall] = []
     errors: list[ApiError] = []
-    for hook, version in concerned:
+    for hook, version in matching:
         try:
-            asks.append(asking(hook, operation, version, draw_uid()))
+            calls.append(prepare_call(hook, operation, version, draw_uid()))
         except ApiError as error:
             errors.append(error)
-    replies = (yield ("ask", [ask.question for ask in asks])) if asks else ()
-    for ask, reply in zip(asks, replies):
+    replies = (yield ("ask", [prepared.http_request for prepared in calls])) if calls else ()
+    for prepared, reply in zip(calls, replies):
         try:
-            decided(ask, operation, reply)
+            interpret_reply(prepared, operation, reply)
         except ApiError as error:
             errors.append(error)
     if errors:

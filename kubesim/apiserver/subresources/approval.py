@@ -8,12 +8,12 @@ from kubesim.api.kinds.certificatesigningrequest import approval_errors, prepare
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.verbs.update import refuse
+from kubesim.apiserver.verbs.update import raise_if_invalid
 from kubesim.types import Object
 
 
-def approved(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
+def approval_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The stored CertificateSigningRequest with the new conditions, whose timestamps are filled in."""
     obj = with_times(prepare_approval(new, old), old, api.storage.now_text())
-    refuse(resource, obj, approval_errors(obj, old))
+    raise_if_invalid(resource, obj, approval_errors(obj, old))
     return obj

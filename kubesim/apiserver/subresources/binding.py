@@ -19,7 +19,7 @@ from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.storage import Storage
-from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX, other_uid
+from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX, uid_mismatch_message
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -31,7 +31,8 @@ SUCCESS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Succ
 
 def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Bind a Pod to the Binding's target, and return a Status. Raises ApiError 400, 404, 409 or 500."""
-    binding, operation = request.obj, None
+    binding = request.obj
+    operation = None
     if api.dynamic.is_on:
         operation = Operation(CREATE, resource, request, binding, None)
         binding = yield from api.dynamic.mutate(operation)
@@ -40,11 +41,11 @@ def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) 
         yield from api.dynamic.validate(operation)
     key = resource.key(request.namespace, request.name)
     for _ in range(TRIES_MAX):
-        found = yield ("get", key)
-        if found is None:
+        record = yield ("get", key)
+        if record is None:
             raise not_found(resource.name, request.name)
-        pod = binder.bound(stamped(found), binding, key)
-        if request.options.get("dryRun") or (yield from api.storage.put(request, resource, key, pod, found.mod_revision)):
+        pod = binder.bound_pod(stamped(record), binding, key)
+        if request.options.get("dryRun") or (yield from api.storage.put(request, resource, key, pod, record.mod_revision)):
             return SUCCESS
     raise conflict(resource.name, request.name, MODIFIED)
 
@@ -65,60 +66,62 @@ class Binder:
     """Builds bound Pods. To save memory, Pods of one zone keep sharing their labels, and Pods bound in the same second their status."""
 
     def __init__(self, storage: Storage) -> None:
-        self._kernel, self._store, self._nodes = storage.kernel, storage.store, storage.registry.resource("nodes")
+        self._kernel = storage.kernel
+        self._store = storage.store
+        self._nodes = storage.registry.resource("nodes")
         # (id of a Pod's labels, zone, region) -> (those labels, the result). Holding the labels keeps their id from being reused.
-        self._labels: dict[tuple[int, str | None, str | None], tuple[Object, Object]] = {}
-        self._last: tuple[Object, str, Object] = ({}, "", {})  # the last Pod's status, the time of its binding, and its new status
+        self._label_cache: dict[tuple[int, str | None, str | None], tuple[Object, Object]] = {}
+        self._last_status: tuple[Object, str, Object] = ({}, "", {})  # the last Pod's status, the time of its binding, and its new status
 
-    def bound(self, pod: Object, binding: Object, key: bytes) -> Object:
+    def bound_pod(self, pod: Object, binding: Object, key: bytes) -> Object:
         """The Pod with its node set. Raises 409 if it cannot be bound."""
         metadata, spec, node_name = pod["metadata"], pod["spec"], binding["target"]["name"]
-        given = binding.get("metadata") or NO_LABELS
-        check_pod(metadata, spec, given, key)
-        fresh = {**metadata, "resourceVersion": ""}
+        binding_metadata = binding.get("metadata") or NO_LABELS
+        check_pod(metadata, spec, binding_metadata, key)
+        new_metadata = {**metadata, "resourceVersion": ""}
         labels = metadata.get("labels") or NO_LABELS
-        with_topology = self._labels_at(labels, node_name)
+        with_topology = self._with_topology_labels(labels, node_name)
         if with_topology is not labels:
-            fresh["labels"] = with_topology
+            new_metadata["labels"] = with_topology
         for field in ("annotations", "labels"):
-            if given.get(field):
-                fresh[field] = {**fresh.get(field, {}), **given[field]}
-        status = self._scheduled(pod.get("status") or {})
-        return {**pod, "metadata": fresh, "spec": {**spec, "nodeName": node_name}, "status": status}
+            if binding_metadata.get(field):
+                new_metadata[field] = {**new_metadata.get(field, {}), **binding_metadata[field]}
+        status = self._scheduled_status(pod.get("status") or {})
+        return {**pod, "metadata": new_metadata, "spec": {**spec, "nodeName": node_name}, "status": status}
 
-    def _labels_at(self, labels: Object, node_name: str) -> Object:
+    def _with_topology_labels(self, labels: Object, node_name: str) -> Object:
         """A Pod's labels plus the zone and region of a node. Returns the same dict if that adds nothing."""
         node = self._store.get(self._nodes.key("", node_name))
         node_labels = None if node is None else node.value["metadata"].get("labels")
         if not node_labels:
             return labels
         zone, region = node_labels.get(ZONE), node_labels.get(REGION)
-        known = self._labels.get((id(labels), zone, region))
-        if known is None:
-            make_room(self._labels, LABELS_MAX)
+        cached = self._label_cache.get((id(labels), zone, region))
+        if cached is None:
+            make_room(self._label_cache, LABELS_MAX)
             topology = {label: node_labels[label] for label in (ZONE, REGION) if label in node_labels}
-            known = (labels, labels if topology.items() <= labels.items() else {**labels, **topology})
-            self._labels[id(labels), zone, region] = known
-        return known[1]
+            cached = (labels, labels if topology.items() <= labels.items() else {**labels, **topology})
+            self._label_cache[id(labels), zone, region] = cached
+        return cached[1]
 
-    def _scheduled(self, status: Object) -> Object:
+    def _scheduled_status(self, status: Object) -> Object:
         """The status of a newly bound Pod: PodScheduled is True, and the nomination is removed."""
         now = format_time(self._kernel.now_ns)
-        before, then, after = self._last
-        if then != now or (before is not status and before != status):
+        last_input, last_time, new_status = self._last_status
+        if last_time != now or (last_input is not status and last_input != status):
             condition = {"type": "PodScheduled", "status": "True", "lastProbeTime": None, "lastTransitionTime": now}
-            after = {name: value for name, value in status.items() if name != "nominatedNodeName"}
-            after["conditions"] = set_condition(status.get("conditions"), condition, now)
-            self._last = (status, now, after)
-        return after
+            new_status = {name: value for name, value in status.items() if name != "nominatedNodeName"}
+            new_status["conditions"] = set_condition(status.get("conditions"), condition, now)
+            self._last_status = (status, now, new_status)
+        return new_status
 
 
-def check_pod(metadata: Object, spec: Object, given: Object, key: bytes) -> None:
-    """Raise 409 if the Pod cannot be bound, or if ``given``, the Binding's metadata, names another uid or resourceVersion."""
-    name, uid = metadata["name"], given.get("uid")
+def check_pod(metadata: Object, spec: Object, binding_metadata: Object, key: bytes) -> None:
+    """Raise 409 if the Pod cannot be bound, or if the Binding names another uid or resourceVersion."""
+    name, uid = metadata["name"], binding_metadata.get("uid")
     if uid and uid != metadata["uid"]:
-        raise conflict("pods", name, other_uid(key, uid, metadata["uid"]))
-    version = given.get("resourceVersion")
+        raise conflict("pods", name, uid_mismatch_message(key, uid, metadata["uid"]))
+    version = binding_metadata.get("resourceVersion")
     if version and version != metadata["resourceVersion"]:
         raise conflict("pods", name, MODIFIED)
     if "deletionTimestamp" in metadata:

@@ -21,7 +21,7 @@ from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.subresources.binding import SUCCESS
-from kubesim.apiserver.verbs.delete import Written, delete
+from kubesim.apiserver.verbs.delete import WrittenRecord, delete
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
 from kubesim.types import Object
 
@@ -33,7 +33,8 @@ REFUSED = "Cannot evict pod as it would violate the pod's disruption budget."
 
 def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Evict a Pod, and return a Status. Raises ApiError 400, 404, 409, 429 or 500."""
-    eviction, operation = request.obj, None
+    eviction = request.obj
+    operation = None
     check_namespace(request.namespace, (eviction.get("metadata") or {}).get("namespace"))
     if api.dynamic.is_on:
         operation = Operation(CREATE, resource, request, eviction, None)
@@ -42,60 +43,64 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
         raise bad_request("name in URL does not match name in Eviction object")
     options = {**(eviction.get("deleteOptions") or {}), **request.options}
     for _ in range(TRIES_MAX):
-        found = yield ("get", resource.key(request.namespace, request.name))
-        if found is None:
+        record = yield ("get", resource.key(request.namespace, request.name))
+        if record is None:
             raise not_found(resource.name, request.name)
         if operation is not None:
             yield from api.dynamic.validate(operation)
             operation = None
-        pod = stamped(found)
+        pod = stamped(record)
         if _ignores_budget(pod):
-            return (yield from _remove(api, resource, request, options))
+            return (yield from _delete_pod(api, resource, request, options))
         is_pending = (pod.get("status") or {}).get("phase") == "Pending"
-        budget = "" if is_pending else (yield from _use_disruption(api, pod, request, bool(options.get("dryRun"))))
+        # The name of the budget that lets the Pod go only because it is unready, if there is one.
+        waived_budget = "" if is_pending else (yield from _use_disruption(api, pod, request, bool(options.get("dryRun"))))
         preconditions = options.get("preconditions") or {}
-        if preconditions.get("resourceVersion") or not (is_pending or budget):
-            return (yield from _remove(api, resource, request, options))
-        # It uses no disruption because it is not ready, so the delete must fail if it has become ready meanwhile.
-        unchanged = {**options, "preconditions": {**preconditions, "resourceVersion": pod["metadata"]["resourceVersion"]}}
+        if preconditions.get("resourceVersion") or not (is_pending or waived_budget):
+            return (yield from _delete_pod(api, resource, request, options))
+        # The Pod uses no disruption because it is not ready, so the delete must fail if it has become ready meanwhile.
+        if_unchanged = {**options, "preconditions": {**preconditions, "resourceVersion": pod["metadata"]["resourceVersion"]}}
         try:
-            return (yield from _remove(api, resource, request, unchanged))
+            return (yield from _delete_pod(api, resource, request, if_unchanged))
         except ApiError as error:
             if error.code != 409:
                 raise
-            if budget:
-                raise _too_many(BEING_PROCESSED.format(budget), retry_seconds=10) from None
+            if waived_budget:
+                raise _too_many_requests(BEING_PROCESSED.format(waived_budget), retry_seconds=10) from None
     raise conflict(resource.name, request.name, MODIFIED)
 
 
-def _remove(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Object]:
+def _delete_pod(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Object]:
     """Add the condition DisruptionTarget, and delete the Pod (addConditionAndDeletePod). Raises ApiError 404 or 409."""
     deletion = Request("delete", resource.name, request.namespace, request.name, options=options, user=request.user)
-    marked = None if options.get("dryRun") else (yield from _mark(api, resource, request, options))
+    marked = None if options.get("dryRun") else (yield from _add_disruption_target(api, resource, request, options))
     if marked is not None and (options.get("preconditions") or {}).get("resourceVersion"):
         deletion.options = {**options, "preconditions": {**options["preconditions"], "resourceVersion": str(marked.mod_revision)}}
     yield from delete(api, resource, deletion, marked)
     return SUCCESS
 
 
-def _mark(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Written | None]:
-    """Check the preconditions and write the condition. Returns None if the Pod has it already. Raises ApiError 404 or 409."""
+def _add_disruption_target(
+    api: Pipeline, resource: Resource, request: Request, options: Object
+) -> Generator[Any, Any, WrittenRecord | None]:
+    """Check the preconditions and add the condition DisruptionTarget. Return None if the Pod has it already. Raises 404 or 409."""
     key = resource.key(request.namespace, request.name)
     for _ in range(TRIES_MAX):
-        found = yield ("get", key)
-        if found is None:
+        record = yield ("get", key)
+        if record is None:
             raise not_found(resource.name, request.name)
-        pod = stamped(found)
+        pod = stamped(record)
         check_preconditions(resource, pod, options)
         status = pod.get("status") or {}
         condition = {"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting"}
         conditions = set_condition(status.get("conditions"), condition, api.storage.now_text())
         if conditions is status.get("conditions"):
             return None
-        fresh = {**pod, "metadata": {**pod["metadata"], "resourceVersion": ""}, "status": {**status, "conditions": conditions}}
-        write = Request("update", resource.name, request.namespace, request.name, fresh, "status", user=request.user)
-        if stored := (yield from api.storage.put(write, resource, key, fresh, found.mod_revision)):
-            return Written(stored, int(stored["metadata"]["resourceVersion"]))
+        updated = {**pod, "metadata": {**pod["metadata"], "resourceVersion": ""}, "status": {**status, "conditions": conditions}}
+        write = Request("update", resource.name, request.namespace, request.name, updated, "status", user=request.user)
+        stored = yield from api.storage.put(write, resource, key, updated, record.mod_revision)
+        if stored:
+            return WrittenRecord(stored, int(stored["metadata"]["resourceVersion"]))
     raise conflict(resource.name, request.name, MODIFIED)
 
 
@@ -114,7 +119,7 @@ def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool)
         return ""
     for _ in range(TRIES_MAX):
         page = yield ("range", *budgets.range(request.namespace), 0, 0)
-        matching = [found for found in page.kvs if _covers(found.value, pod)]
+        matching = [record for record in page.kvs if _covers(record.value, pod)]
         if not matching:
             return ""
         if len(matching) > 1:
@@ -122,13 +127,13 @@ def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool)
             raise ApiError(500, "", what)
         budget = matching[0].value
         name: str = budget["metadata"]["name"]
-        if _may_go_unready(budget, pod):
+        if _may_evict_unready(budget, pod):
             return name
-        spent = _decremented(budget, pod, api.storage.now_text())
-        write = Request("update", BUDGETS, request.namespace, name, spent, "status", user=request.user)
-        if dry_run or (yield from api.storage.put(write, budgets, matching[0].key, spent, matching[0].mod_revision)):
+        updated_budget = _decremented(budget, pod, api.storage.now_text())
+        write = Request("update", BUDGETS, request.namespace, name, updated_budget, "status", user=request.user)
+        if dry_run or (yield from api.storage.put(write, budgets, matching[0].key, updated_budget, matching[0].mod_revision)):
             return ""
-    raise _too_many("the disruption budget keeps changing")
+    raise _too_many_requests("the disruption budget keeps changing")
 
 
 def _covers(budget: Object, pod: Object) -> bool:
@@ -136,7 +141,7 @@ def _covers(budget: Object, pod: Object) -> bool:
     return selector.matches(labels_of(pod))
 
 
-def _may_go_unready(budget: Object, pod: Object) -> bool:
+def _may_evict_unready(budget: Object, pod: Object) -> bool:
     """Whether the Pod is unready and may be evicted without using a disruption (unhealthyPodEvictionPolicy)."""
     if is_true(pod, "Ready"):
         return False
@@ -150,24 +155,24 @@ def _decremented(budget: Object, pod: Object, now: str) -> Object:
     """The budget with one disruption fewer, and the Pod in ``disruptedPods``. Raises 429 with upstream's cause."""
     name, status = budget["metadata"]["name"], budget.get("status") or {}
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
-        raise _too_many(BEING_PROCESSED.format(name), retry_seconds=10)
+        raise _too_many_requests(BEING_PROCESSED.format(name), retry_seconds=10)
     allowed, disrupted = status.get("disruptionsAllowed", 0), status.get("disruptedPods") or {}
     if allowed < 0 or len(disrupted) > DISRUPTED_PODS_MAX:
-        raise _too_many(f"The disruption budget {name} does not allow evicting pods currently")
+        raise _too_many_requests(f"The disruption budget {name} does not allow evicting pods currently")
     if allowed == 0:
         healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
         if healthy > desired:
-            raise _too_many(f"The disruption budget {name} does not allow evicting pods currently")
-        raise _too_many(f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
-    fresh = {**status, "disruptionsAllowed": allowed - 1, "disruptedPods": {**disrupted, pod["metadata"]["name"]: now}}
-    if not fresh["disruptionsAllowed"]:
+            raise _too_many_requests(f"The disruption budget {name} does not allow evicting pods currently")
+        raise _too_many_requests(f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
+    updated = {**status, "disruptionsAllowed": allowed - 1, "disruptedPods": {**disrupted, pod["metadata"]["name"]: now}}
+    if not updated["disruptionsAllowed"]:
         condition = {"type": "DisruptionAllowed", "status": "False", "reason": "InsufficientPods", "message": ""}
         generation = budget["metadata"].get("generation", 0)
-        fresh["conditions"] = set_condition(status.get("conditions"), {**condition, "observedGeneration": generation}, now)
-    return {**budget, "metadata": {**budget["metadata"], "resourceVersion": ""}, "status": fresh}
+        updated["conditions"] = set_condition(status.get("conditions"), {**condition, "observedGeneration": generation}, now)
+    return {**budget, "metadata": {**budget["metadata"], "resourceVersion": ""}, "status": updated}
 
 
-def _too_many(why: str, retry_seconds: int = 0) -> ApiError:
+def _too_many_requests(why: str, retry_seconds: int = 0) -> ApiError:
     details: Object = {"causes": [{"reason": "DisruptionBudget", "message": why}]}
     if retry_seconds:
         details["retryAfterSeconds"] = retry_seconds

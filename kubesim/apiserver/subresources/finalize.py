@@ -8,11 +8,11 @@ from kubesim.api.kinds.namespace import finalizer_errors
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.verbs.update import refuse
+from kubesim.apiserver.verbs.update import raise_if_invalid
 from kubesim.types import Object
 
 
-def finalized(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
+def finalize_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The stored Namespace with the ``spec.finalizers`` of the new one."""
     finalizers = (new.get("spec") or {}).get("finalizers") or []
     spec = {**(old.get("spec") or {}), "finalizers": finalizers}
@@ -20,5 +20,5 @@ def finalized(api: Pipeline, resource: Resource, request: Request, new: Object, 
         del spec["finalizers"]
     metadata = {**old["metadata"], "resourceVersion": ""}
     obj = {**old, "metadata": metadata, "spec": spec}
-    refuse(resource, obj, [*resource.kind.validate(obj), *finalizer_errors(obj, "spec.finalizers[{}]")])
+    raise_if_invalid(resource, obj, [*resource.kind.validate(obj), *finalizer_errors(obj, "spec.finalizers[{}]")])
     return obj

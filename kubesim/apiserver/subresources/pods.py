@@ -13,7 +13,7 @@ from kubesim.apiserver.admission.contract import UPDATE, Attributes
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.verbs.update import refuse, with_next_generation
+from kubesim.apiserver.verbs.update import raise_if_invalid, with_next_generation
 from kubesim.types import Object
 
 _RESIZABLE = ("cpu", "memory")
@@ -27,35 +27,35 @@ def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Reques
     pod = {**old, "metadata": new["metadata"], "spec": {**spec, "ephemeralContainers": containers} if containers else spec}
     if containers != before:
         pod = with_next_generation(pod, old)
-    at = "spec.ephemeralContainers"
-    errors: list[FieldError] = [error for error in resource.kind.validate(pod) if error.field.startswith(at)]
+    field_path = "spec.ephemeralContainers"
+    errors: list[FieldError] = [error for error in resource.kind.validate(pod) if error.field.startswith(field_path)]
     if _MIRROR in (old["metadata"].get("annotations") or ()):
-        refuse(resource, pod, [field.forbidden("", "static pods do not support ephemeral containers")])
+        raise_if_invalid(resource, pod, [field.forbidden("", "static pods do not support ephemeral containers")])
     by_name = {container.get("name"): container for container in containers}
     for container in before:
-        now, name = by_name.get(container["name"]), field.quote(container["name"])
-        if now is None:
-            errors.append(field.forbidden(at, f"existing ephemeral containers {name} may not be removed\n"))
-        elif now != container:
-            change = diff(container, now, EPHEMERAL_CONTAINER)
-            errors.append(field.forbidden(at, f"existing ephemeral containers {name} may not be changed\n{change}"))
-    refuse(resource, pod, errors)
+        current, name = by_name.get(container["name"]), field.quote(container["name"])
+        if current is None:
+            errors.append(field.forbidden(field_path, f"existing ephemeral containers {name} may not be removed\n"))
+        elif current != container:
+            change = diff(container, current, EPHEMERAL_CONTAINER)
+            errors.append(field.forbidden(field_path, f"existing ephemeral containers {name} may not be changed\n{change}"))
+    raise_if_invalid(resource, pod, errors)
     return pod
 
 
-def resized(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
+def resize_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The stored Pod with the container resources of ``new``."""
     spec = dict(old["spec"])
     errors: list[FieldError] = []
     for part in ("containers", "initContainers"):
         requested = {container.get("name"): container for container in new["spec"].get(part) or ()}
         if spec.get(part):
-            spec[part] = [_resized(container, requested.get(container["name"], container)) for container in spec[part]]
+            spec[part] = [_resized_container(container, requested.get(container["name"], container)) for container in spec[part]]
     pod = {**old, "metadata": new["metadata"], "spec": spec}
     if spec != old["spec"]:
         pod = with_next_generation(pod, old)
     if _MIRROR in (old["metadata"].get("annotations") or ()):
-        refuse(resource, pod, [field.forbidden("", "static pods cannot be resized")])
+        raise_if_invalid(resource, pod, [field.forbidden("", "static pods cannot be resized")])
     qos = qos_class(old["spec"])
     if qos_class(spec) != qos:
         errors.append(field.invalid("spec", qos, "Pod QOS Class may not change as a result of resizing"))
@@ -64,21 +64,21 @@ def resized(api: Pipeline, resource: Resource, request: Request, new: Object, ol
             errors += _removal_errors(container, before, f"spec.{part}[{index}].resources")
     for part in ("containers", "initContainers"):
         pairs = zip(spec.get(part) or (), old["spec"].get(part) or ())
-        errors += [error for container, before in pairs for error in _other_errors(container, before, part == "initContainers")]
+        errors += [error for container, before in pairs for error in _immutability_errors(container, before, part == "initContainers")]
     errors += [error for error in resource.kind.validate(pod) if ".resources" in error.field]
-    refuse(resource, pod, errors)
-    api.admission.validate_part(Attributes(UPDATE, resource, request, request.name, pod, old))
+    raise_if_invalid(resource, pod, errors)
+    api.admission.validate_subresource(Attributes(UPDATE, resource, request, request.name, pod, old))
     return pod
 
 
-def _resized(container: Object, requested: Object) -> Object:
-    found = {**container, "resources": requested.get("resources") or {}}
+def _resized_container(container: Object, requested: Object) -> Object:
+    updated = {**container, "resources": requested.get("resources") or {}}
     if "resizePolicy" in requested:
-        found["resizePolicy"] = requested["resizePolicy"]
-    return found
+        updated["resizePolicy"] = requested["resizePolicy"]
+    return updated
 
 
-def _other_errors(container: Object, before: Object, is_init: bool) -> list[FieldError]:
+def _immutability_errors(container: Object, before: Object, is_init: bool) -> list[FieldError]:
     """Only cpu and memory can be resized, and only for regular and sidecar containers."""
     if is_init and container.get("restartPolicy") != "Always":
         detail = "resources for non-sidecar init containers are immutable"

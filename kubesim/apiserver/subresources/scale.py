@@ -15,7 +15,7 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.patch import patched
 from kubesim.apiserver.verbs.read import get
-from kubesim.apiserver.verbs.update import MODIFIED, check_request, other_uid, transform, whole_update
+from kubesim.apiserver.verbs.update import MODIFIED, check_request, main_resource_update, transform, uid_mismatch_message
 from kubesim.types import Object
 
 API_VERSION = "autoscaling/v1"
@@ -28,19 +28,19 @@ def get_scale(api: Pipeline, resource: Resource, request: Request) -> Generator[
 
 def update_scale(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Set the replicas to those of the Scale sent. Raises ApiError 400, 404, 409 or 422."""
-    given = request.obj
-    type_ = (given.get("apiVersion") or API_VERSION, given.get("kind") or "Scale")
-    if type_ != (API_VERSION, "Scale"):
-        version = type_[0].rpartition("/")[2]
-        head = f'{type_[1]} in version "{version}" cannot be handled as a Scale: '
-        raise bad_request(f"{head}converting ({version}.{type_[1]}) to (autoscaling.Scale): unknown conversion")
-    check_request(resource, request, given)
-    return (yield from _scale(api, resource, request, lambda _: request.obj))
+    body = request.obj
+    api_version, kind = body.get("apiVersion") or API_VERSION, body.get("kind") or "Scale"
+    if (api_version, kind) != (API_VERSION, "Scale"):
+        version = api_version.rpartition("/")[2]
+        head = f'{kind} in version "{version}" cannot be handled as a Scale: '
+        raise bad_request(f"{head}converting ({version}.{kind}) to (autoscaling.Scale): unknown conversion")
+    check_request(resource, request, body)
+    return (yield from _write_scale(api, resource, request, lambda _: request.obj))
 
 
 def patch_scale(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Patch the Scale. Raises ApiError 400, 404, 409 or 422."""
-    return (yield from _scale(api, resource, request, patch_of(api, resource, request)))
+    return (yield from _write_scale(api, resource, request, patch_of(api, resource, request)))
 
 
 def patch_of(api: Pipeline, resource: Resource, request: Request) -> Callable[[Object], Object]:
@@ -50,35 +50,38 @@ def patch_of(api: Pipeline, resource: Resource, request: Request) -> Callable[[O
     return lambda scale: patched(SCALE, request, scale)
 
 
-def _scale(
+def _write_scale(
     api: Pipeline, resource: Resource, request: Request, change: Callable[[Object], Object]
 ) -> Generator[Any, Any, Object]:
-    def changed(old: Object) -> Object:
+    """Apply ``change`` to the object's Scale, write the resulting replica count to the object, and return the new Scale."""
+    def apply_change(old: Object) -> Object:
         scale, managers = api.fields.scaled(request, old, _scale_to_change(old, resource.kind.scale), change)
-        _check(resource, request, scale, old)
+        _check_preconditions(resource, request, scale, old)
         metadata = {**old["metadata"], "resourceVersion": scale["metadata"].get("resourceVersion", "")}
         if managers:
             metadata["managedFields"] = managers
-        return scaled({**old, "metadata": metadata}, scale)
+        return with_replicas({**old, "metadata": metadata}, scale)
 
-    def scaled(obj: Object, scale: Object) -> Object:
+    def with_replicas(obj: Object, scale: Object) -> Object:
         replicas = _replicas(request, scale)
         if resource.kind.scale is not None:
             return paths.put(obj, resource.kind.scale["specReplicasPath"], replicas)
         return {**obj, "spec": {**obj["spec"], "replicas": replicas}}
 
-    def shown(obj: Object) -> Object:
+    def to_scale(obj: Object) -> Object:
         return scale_of(obj, resource.kind.scale)
 
-    strategy = Strategy(whole_update, is_whole=True, view=View(shown, scaled))
-    return shown((yield from transform(api, resource, request, changed, strategy, is_patch=True)))
+    strategy = Strategy(main_resource_update, is_main_resource=True, view=View(to_scale, with_replicas))
+    stored = yield from transform(api, resource, request, apply_change, strategy, is_patch=True)
+    return to_scale(stored)
 
 
-def _check(resource: Resource, request: Request, scale: Object, old: Object) -> None:
+def _check_preconditions(resource: Resource, request: Request, scale: Object, old: Object) -> None:
+    """Raise 409 if the Scale names another uid or resourceVersion than the stored object has."""
     metadata = scale["metadata"]
     uid, version = metadata.get("uid"), metadata.get("resourceVersion")
     if uid and uid != old["metadata"]["uid"]:
-        why = other_uid(resource.key(request.namespace, request.name), uid, old["metadata"]["uid"])
+        why = uid_mismatch_message(resource.key(request.namespace, request.name), uid, old["metadata"]["uid"])
         raise conflict(resource.name, request.name, why)
     if version and version != old["metadata"]["resourceVersion"]:
         raise conflict(resource.name, request.name, MODIFIED)
@@ -94,9 +97,10 @@ def _replicas(request: Request, scale: Object) -> int:
 
 
 def scale_of(obj: Object, custom: Mapping[str, str] | None = None) -> Object:
-    """The Scale of an object; replicas 0 are left out, as upstream's JSON does. ``custom``: the paths of a custom resource.
+    """Return the Scale of an object. A replica count of 0 is left out of its spec, as in upstream's JSON.
 
-    Raises ApiError 500 for a custom resource without the field of its replicas.
+    For a custom resource, ``custom`` holds the field paths from its CRD's scale subresource. Raises ApiError 500 if the object lacks the
+    field at ``specReplicasPath``.
     """
     if custom is not None:
         return _custom_scale(obj, custom)

@@ -10,12 +10,12 @@ from kubesim.api.kinds.parts.judgement import status_errors
 from kubesim.apiserver.pipeline import Pipeline, is_from_client
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.verbs.update import refuse
+from kubesim.apiserver.verbs.update import raise_if_invalid
 from kubesim.types import Object
 
 
-def _phase_time(api: Pipeline, volume: Object, old: Object) -> Object:
-    """A PersistentVolume records when it entered its phase."""
+def _with_phase_time(api: Pipeline, volume: Object, old: Object) -> Object:
+    """Set a PersistentVolume's ``lastPhaseTransitionTime`` if it is missing, or if the phase has changed and the time has not."""
     status, before = volume.get("status") or {}, old.get("status") or {}
     since = status.get("lastPhaseTransitionTime")
     if since is not None and (status.get("phase") == before.get("phase") or since != before.get("lastPhaseTransitionTime")):
@@ -23,20 +23,21 @@ def _phase_time(api: Pipeline, volume: Object, old: Object) -> Object:
     return {**volume, "status": {**status, "lastPhaseTransitionTime": api.storage.now_text()}}
 
 
-def _condition_times(api: Pipeline, request: Object, old: Object) -> Object:
-    """A CertificateSigningRequest records when each condition changed."""
+def _with_condition_times(api: Pipeline, request: Object, old: Object) -> Object:
+    """Fill in the timestamps of a CertificateSigningRequest's conditions."""
     return with_times(request, old, api.storage.now_text())
 
 
 # The timestamps that the apiserver sets in a status.
-STAMPS = {"persistentvolumes": _phase_time, "certificatesigningrequests.certificates.k8s.io": _condition_times}
+TIMESTAMP_SETTERS = {"persistentvolumes": _with_phase_time, "certificatesigningrequests.certificates.k8s.io": _with_condition_times}
 
 
 def status_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The stored object with the status (and the metadata) of the new one."""
     kind = resource.kind
     obj = kind.prepare_status(new, old)
-    obj = STAMPS[resource.name](api, obj, old) if resource.name in STAMPS else obj
+    if resource.name in TIMESTAMP_SETTERS:
+        obj = TIMESTAMP_SETTERS[resource.name](api, obj, old)
     if errors := status_errors(kind, obj, old, is_from_client(request, new, old)):
-        refuse(resource, obj, errors)
+        raise_if_invalid(resource, obj, errors)
     return obj

@@ -1,4 +1,4 @@
-"""Create an object, or a batch of Events.
+"""The request handlers that create an object or a batch of Events. They are generators that yield etcd requests.
 
 Upstream: endpoints/handlers/create.go and registry/rest/create.go (BeforeCreate).
 """
@@ -20,16 +20,16 @@ from kubesim.types import Object
 
 def create(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Any]:
     """Create ``request.obj``; return it as stored. Raises ApiError 400, 403, 404, 409 or 422."""
-    given = request.obj
-    _check(resource, request, given, given.get("metadata") or {})
-    return (yield from api.write(resource, request, CREATION, _typed(resource, given)))
+    body = request.obj
+    _check_body(resource, request, body, body.get("metadata") or {})
+    return (yield from api.write(resource, request, CREATE_STRATEGY, _with_type_meta(resource, body)))
 
 
-def _check(resource: Resource, request: Request, given: Object, metadata: Object) -> None:
+def _check_body(resource: Resource, request: Request, body: Object, metadata: Object) -> None:
     if resource.kind.refuses_create:
         raise forbidden(resource.name, metadata.get("name") or "", resource.kind.refuses_create)
-    if given.get("kind") != resource.kind.kind or given.get("apiVersion") != resource.api_version:
-        meta.check_type(resource, given)
+    if body.get("kind") != resource.kind.kind or body.get("apiVersion") != resource.api_version:
+        meta.check_type(resource, body)
     if metadata.get("resourceVersion"):
         raise ApiError(500, "", "resourceVersion should not be set on objects to be created")
     if resource.namespaced and not request.namespace:
@@ -37,23 +37,23 @@ def _check(resource: Resource, request: Request, given: Object, metadata: Object
     meta.check_namespace(request.namespace, metadata.get("namespace"))
 
 
-def _typed(resource: Resource, given: Object) -> Object:
+def _with_type_meta(resource: Resource, body: Object) -> Object:
     """The body with apiVersion, kind and metadata filled in, and without a namespace if the resource is cluster-scoped."""
-    if not resource.namespaced and "namespace" in (given.get("metadata") or {}):
-        given = {**given, "metadata": {key: value for key, value in given["metadata"].items() if key != "namespace"}}
-    if given.get("kind") and given.get("apiVersion") and given.get("metadata") is not None:
-        return given
-    rest = {key: value for key, value in given.items() if key not in ("kind", "apiVersion", "metadata")}
-    return {"kind": resource.kind.kind, "apiVersion": resource.api_version, "metadata": given.get("metadata") or {}, **rest}
+    if not resource.namespaced and "namespace" in (body.get("metadata") or {}):
+        body = {**body, "metadata": {key: value for key, value in body["metadata"].items() if key != "namespace"}}
+    if body.get("kind") and body.get("apiVersion") and body.get("metadata") is not None:
+        return body
+    rest = {key: value for key, value in body.items() if key not in ("kind", "apiVersion", "metadata")}
+    return {"kind": resource.kind.kind, "apiVersion": resource.api_version, "metadata": body.get("metadata") or {}, **rest}
 
 
 def _before_create(api: Pipeline, resource: Resource, request: Request, new: Object, old: None) -> Object:
     """Give a new object its name and system fields, and validate it."""
-    kind, given = resource.kind, new["metadata"]
-    name = given.get("name") or given.get("generateName") or ""
-    if name and not given.get("name") and kind.generates_names:
+    kind, sent_metadata = resource.kind, new["metadata"]
+    name = sent_metadata.get("name") or sent_metadata.get("generateName") or ""
+    if name and not sent_metadata.get("name") and kind.generates_names:
         name = name[: meta.GENERATED_BASE_SIZE_MAX] + api.name_stream.suffix()
-    metadata = meta.for_create(resource, given, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
+    metadata = meta.for_create(resource, sent_metadata, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
     obj = kind.prepare_create({**new, "metadata": metadata})
     if errors := create_errors(kind, obj):
         errors = reworded(errors, partial(create_errors, kind), obj, request.options.get("decoded"))
@@ -61,11 +61,14 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
     return obj
 
 
-CREATION = Strategy(_before_create, is_whole=True)
+CREATE_STRATEGY = Strategy(_before_create, is_main_resource=True)
 
 
 def create_batch(sink: ServerSink, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
-    """Pass a remote recorder's Events to the sink. Refused Events are dropped, as upstream's recorders drop them."""
+    """Store a batch of Events from a component on another host. Rejected Events are dropped, as upstream's recorders drop them.
+
+    ``sink`` is the fast path: it prepares etcd writes for as many leading Events as it can. Any other Event goes through ``create``.
+    """
     if resource.name != EVENTS:
         raise no_such_method()
     events, start = request.obj, 0

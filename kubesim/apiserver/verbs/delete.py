@@ -13,7 +13,7 @@ from kubesim.apiserver.admission.contract import DELETE, Attributes
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.metadata import stamped
 from kubesim.apiserver.pipeline import Pipeline, with_version_of
-from kubesim.apiserver.registry import NO_COLLECTION, Resource, no_such_method
+from kubesim.apiserver.registry import NO_DELETECOLLECTION, Resource, no_such_method
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.read import list_
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
@@ -21,10 +21,10 @@ from kubesim.apiserver.warnings import warn_of_delete
 from kubesim.apiserver.watch_cache import at_revision
 from kubesim.types import Object
 
-LISTING = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch")
+LIST_OPTIONS = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch")
 
 
-class Written(NamedTuple):
+class WrittenRecord(NamedTuple):
     """An object that was just stored, in the form of an etcd record."""
 
     value: Object
@@ -32,10 +32,10 @@ class Written(NamedTuple):
     lease: int = 0
 
 
-def delete(api: Pipeline, resource: Resource, request: Request, known: Written | None = None) -> Generator[Any, Any, Object]:
+def delete(api: Pipeline, resource: Resource, request: Request, just_written: WrittenRecord | None = None) -> Generator[Any, Any, Object]:
     """Delete an object. Returns the object or a Status, depending on the resource. Raises ApiError 403, 404 or 409.
 
-    A caller that has just written the object passes it as ``known``, because a replica may not have that write yet.
+    A caller that has just written the object passes it as ``just_written``, because a replica may not have that write yet.
     """
     if "warnings" in request.options:
         warn_of_delete(resource, request)
@@ -44,67 +44,71 @@ def delete(api: Pipeline, resource: Resource, request: Request, known: Written |
     key = resource.key(request.namespace, request.name)
     api.admission.validate(Attributes(DELETE, resource, request, request.name, None, None))
     for _ in range(TRIES_MAX):
-        found = known or (yield ("get", key))
-        known = None
-        if found is None:
+        record = just_written or (yield ("get", key))
+        just_written = None
+        if record is None:
             raise not_found(resource.name, request.name)
-        deletion.check_preconditions(resource, stamped(found), options)
+        deletion.check_preconditions(resource, stamped(record), options)
         if api.dynamic.is_on:
-            yield from api.dynamic.admit(Operation(DELETE, resource, request, None, stamped(found)))
-        answer = yield from _delete_found(api, resource, request, options, key, found)
-        if answer is not None:
-            return answer
+            yield from api.dynamic.admit(Operation(DELETE, resource, request, None, stamped(record)))
+        response = yield from _try_delete(api, resource, request, options, key, record)
+        if response is not None:
+            return response
     raise conflict(resource.name, request.name, MODIFIED)
 
 
-def _delete_found(
-    api: Pipeline, resource: Resource, request: Request, options: Mapping[str, Any], key: bytes, found: Any
+def _try_delete(
+    api: Pipeline, resource: Resource, request: Request, options: Mapping[str, Any], key: bytes, record: Any
 ) -> Generator[Any, Any, Object | None]:
-    """One attempt. Returns None if a concurrent write has changed the object."""
-    old = found.value
-    if resource.name == "namespaces" and _namespace_waits(old):
-        obj, is_removed = _terminating(api, old), False
+    """Try once to delete the object in ``record``. Return the response, or None if a concurrent write has changed the object."""
+    old = record.value
+    if resource.name == "namespaces" and _namespace_needs_finalizing(old):
+        obj = _as_terminating(api, old)
+        remove_now = False
     elif resource.kind.prepare_delete is not None and "deletionTimestamp" not in old["metadata"]:
-        obj, is_removed = resource.kind.prepare_delete(old, api.storage.now_text()), False
+        obj = resource.kind.prepare_delete(old, api.storage.now_text())
+        remove_now = False
     else:
-        grace = deletion.begin(resource, old, options, api.storage.kernel.now_ns)
+        grace = deletion.begin_graceful_deletion(resource, old, options, api.storage.kernel.now_ns)
         if grace.pending:
             return old
-        obj, is_removed = _finalized(api, resource, options, grace)
+        obj, remove_now = _apply_propagation_policy(api, resource, options, grace)
     if obj is not old and not _is_unchanged(obj, old):
         if options.get("dryRun"):
             return with_version_of(obj, old)
-        stored = yield from api.storage.put(request, resource, key, obj, found.mod_revision, found.lease)
+        stored = yield from api.storage.put(request, resource, key, obj, record.mod_revision, record.lease)
         if stored is None:
             return None
-        obj, found_revision = stored, int(stored["metadata"]["resourceVersion"])
+        obj, current_revision = stored, int(stored["metadata"]["resourceVersion"])
     else:
-        found_revision = found.mod_revision
-    if not is_removed:
+        current_revision = record.mod_revision
+    if not remove_now:
         return obj
     if options.get("dryRun"):
         return _response(resource, obj)
-    revision = yield ("delete_if", key, found_revision)
+    revision = yield ("delete_if", key, current_revision)
     if not revision:
         return None
     obj = at_revision(obj, revision)
-    yield from api.deleted(request, resource, key, obj, revision)
+    yield from api.finish_deletion(request, resource, key, obj, revision)
     return _response(resource, obj)
 
 
-def _finalized(api: Pipeline, resource: Resource, options: Mapping[str, Any], grace: deletion.Grace) -> tuple[Object, bool]:
+def _apply_propagation_policy(
+    api: Pipeline, resource: Resource, options: Mapping[str, Any], grace: deletion.GraceDecision
+) -> tuple[Object, bool]:
     """The object with the finalizers of its propagation policy, and whether it can be removed right away."""
     obj = grace.obj
-    wanted = deletion.finalizers_for(resource, obj, options)
-    pending = bool(obj["metadata"].get("finalizers") if wanted is None else wanted)
-    if pending and "deletionTimestamp" not in obj["metadata"]:
-        obj = deletion.marked(obj, api.storage.kernel.now_ns, 0)
-    if wanted is not None:
-        obj = _with_finalizers(obj, wanted)
-    held = pending or (grace.graceful and bool(obj["metadata"]["deletionGracePeriodSeconds"]))
-    if not held and not grace.graceful:
+    new_finalizers = deletion.finalizers_for(resource, obj, options)
+    has_finalizers = bool(obj["metadata"].get("finalizers") if new_finalizers is None else new_finalizers)
+    if has_finalizers and "deletionTimestamp" not in obj["metadata"]:
+        obj = deletion.marked_for_deletion(obj, api.storage.kernel.now_ns, 0)
+    if new_finalizers is not None:
+        obj = _with_finalizers(obj, new_finalizers)
+    is_postponed = has_finalizers or (grace.graceful and bool(obj["metadata"]["deletionGracePeriodSeconds"]))
+    if not is_postponed and not grace.graceful:
         return grace.obj, True  # it is removed without an update first
-    return obj, not held
+    return obj, not is_postponed
 
 
 def _with_finalizers(obj: Object, finalizers: list[str]) -> Object:
@@ -123,18 +127,19 @@ def _is_unchanged(obj: Object, old: Object) -> bool:
     return {**new_metadata, "resourceVersion": old_metadata["resourceVersion"]} == old_metadata and obj.get("status") == old.get("status")
 
 
-def _namespace_waits(namespace: Object) -> bool:
+def _namespace_needs_finalizing(namespace: Object) -> bool:
+    """Whether a Namespace cannot be removed yet, because it is not terminating or still has ``spec.finalizers``."""
     return "deletionTimestamp" not in namespace["metadata"] or bool((namespace.get("spec") or {}).get("finalizers"))
 
 
-def _terminating(api: Pipeline, namespace: Object) -> Object:
+def _as_terminating(api: Pipeline, namespace: Object) -> Object:
     """A namespace in phase Terminating; the namespace controller empties and finalizes it."""
     metadata = namespace["metadata"]
     status = namespace.get("status") or {}
     if "deletionTimestamp" in metadata and status.get("phase") == "Terminating":
         return namespace
-    fresh = {**metadata, "resourceVersion": "", "deletionTimestamp": metadata.get("deletionTimestamp") or api.storage.now_text()}
-    return {**namespace, "metadata": fresh, "status": {**status, "phase": "Terminating"}}
+    new_metadata = {**metadata, "resourceVersion": "", "deletionTimestamp": metadata.get("deletionTimestamp") or api.storage.now_text()}
+    return {**namespace, "metadata": new_metadata, "status": {**status, "phase": "Terminating"}}
 
 
 def _response(resource: Resource, obj: Object) -> Object:
@@ -149,12 +154,12 @@ def _response(resource: Resource, obj: Object) -> Object:
 
 def delete_collection(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Delete the objects that a list with the same selectors returns, and return that list."""
-    if resource.name in NO_COLLECTION:
+    if resource.name in NO_DELETECOLLECTION:
         raise no_such_method()
     deletion.check_options(request.options)
-    chosen = {name: request.options[name] for name in LISTING if request.options.get(name)}
-    found = yield from list_(api, resource, Request("list", request.resource, request.namespace, options=chosen, user=request.user))
-    for item in found["items"]:
+    list_options = {name: request.options[name] for name in LIST_OPTIONS if request.options.get(name)}
+    listing = yield from list_(api, resource, Request("list", request.resource, request.namespace, options=list_options, user=request.user))
+    for item in listing["items"]:
         metadata = item["metadata"]
         namespace, name = metadata.get("namespace", ""), metadata["name"]
         single = Request("delete", resource.name, namespace, name, options=request.options, user=request.user)
@@ -163,4 +168,4 @@ def delete_collection(api: Pipeline, resource: Resource, request: Request) -> Ge
         except ApiError as error:
             if error.code != 404:  # a 404 means that it was deleted meanwhile
                 raise
-    return found
+    return listing

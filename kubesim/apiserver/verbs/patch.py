@@ -27,7 +27,7 @@ from kubesim.api.patch.restoring import restore_message
 from kubesim.api.schema import Field
 from kubesim.api.verbatim import packed
 from kubesim.apiserver import metadata as meta
-from kubesim.apiserver.decoding import IGNORE, STRICT, WARN, strict_sentence
+from kubesim.apiserver.decoding import IGNORE, STRICT, WARN, strict_error_message
 from kubesim.apiserver.pipeline import Pipeline, Strategy
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
@@ -39,9 +39,9 @@ from kubesim.types import Object
 def patch(strategy: Strategy, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Patch an object; return it as stored. Raises ApiError 400, 404, 409, 415, 422 or 500."""
     is_apply = request.options.get("patchType") == "apply"
-    if is_apply and strategy.is_whole and (yield ("get", resource.key(request.namespace, request.name))) is None:
-        made = applied(api, resource, request, None)
-        create_request = Request("create", request.resource, request.namespace, request.name, made, "", request.options, request.user)
+    if is_apply and strategy.is_main_resource and (yield ("get", resource.key(request.namespace, request.name))) is None:
+        new_object = applied(api, resource, request, None)
+        create_request = Request("create", request.resource, request.namespace, request.name, new_object, "", request.options, request.user)
         return (yield from create(api, resource, create_request))
     change = partial(applied, api, resource, request) if is_apply else partial(patched, resource, request)
     return (yield from transform(api, resource, request, change, strategy, is_patch=True))
@@ -51,12 +51,12 @@ def applied(api: Pipeline, resource: Resource, request: Request, old: Object | N
     """The result of a server-side apply to ``old``, with its ``managedFields``. ``old`` is None for a new object."""
     new = api.fields.apply(resource, request, old)
     if request.options.get("duplicates"):
-        _report_lines(request, request.options["duplicates"])
+        _report_duplicate_keys(request, request.options["duplicates"])
     check_request(resource, request, new)
     return new
 
 
-def _report_lines(request: Request, lines: Sequence[str]) -> None:
+def _report_duplicate_keys(request: Request, lines: Sequence[str]) -> None:
     """Warn about duplicate keys in an applied YAML text, or raise ApiError 400 under ``fieldValidation=Strict``."""
     validation = request.options.get("fieldValidation") or WARN
     if validation == STRICT:
@@ -80,21 +80,21 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
         if kind.is_custom and new.get("apiVersion") and new.get("kind"):
             raise meta.custom_type_error(resource, new)
         if request.options.get("patchType") != "strategic":
-            raise _refused(resource, request, old, _as_itself(new, kind))
+            raise _invalid_patch(resource, request, old, _kind_change_message(new, kind))
         new = {**new, "apiVersion": kind.api_version, "kind": kind.kind}  # upstream merges into a Go struct, whose type cannot change
-    changed = _difference(new, old)
-    fresh = {key: _difference(value, old.get(key)) for key, value in changed.items()}
-    only_removes = all(value and not fresh[key] for key, value in changed.items())  # then there is nothing new to decode
-    problems = [] if only_removes else schema.check(fresh, kind.schema)
+    changed = _difference(new, old)  # the top-level fields that the patch has touched
+    touched = {key: _difference(value, old.get(key)) for key, value in changed.items()}  # only the touched entries of those fields
+    only_removes = all(value and not touched[key] for key, value in changed.items())  # then there is nothing new to decode
+    problems = [] if only_removes else schema.check(touched, kind.schema)
     for problem in problems:
         if problem.kind == "type":
             why = restore_message(problem) if request.options.get("patchType") == "strategic" else problem.message
-            raise _refused(resource, request, old, why)
+            raise _invalid_patch(resource, request, old, why)
     unknown = [problem.message for problem in problems if problem.kind == "unknown"]
-    _report(resource, request, old, sorted(unknown) if request.options.get("patchType") == "strategic" else unknown)
+    _report_strict_errors(resource, request, old, sorted(unknown) if request.options.get("patchType") == "strategic" else unknown)
     check_request(resource, request, new)
     kept = {key: value for key, value in new.items() if key not in changed}
-    cleaned = changed if only_removes else _cleaned(changed, fresh, kind.schema)
+    cleaned = changed if only_removes else _cleaned(changed, touched, kind.schema)
     if cleaned is not changed and isinstance(request.options, dict):
         request.options["decoded"] = changed
     return unchanged_from({**packed(kept, kind.verbatim_fields), **cleaned}, old, kind.schema)
@@ -107,21 +107,20 @@ def _difference(new: Any, old: Any) -> Any:
     return {key: value for key, value in new.items() if value is not old.get(key)}
 
 
-def _cleaned(changed: Object, fresh: Object, schema_name: str) -> Object:
-    """The changed top-level fields, without unknown fields and nulls. Only the ``fresh`` entries need that: the others were stored before.
-    """
-    clean = schema.clean(fresh, schema_name)
-    if clean is fresh:
+def _cleaned(changed: Object, touched: Object, schema_name: str) -> Object:
+    """Return ``changed`` without unknown fields and nulls. Only the entries in ``touched`` are examined; the rest was stored before."""
+    clean = schema.clean(touched, schema_name)
+    if clean is touched:
         return changed
     kept = {}
     for key, value in changed.items():
-        members = fresh[key]
+        members = touched[key]
         if members is value or not value:
             if key in clean:
                 kept[key] = clean[key]
         else:
-            left = clean.get(key) or {}
-            kept[key] = {name: left.get(name, item) for name, item in value.items() if name in left or name not in members}
+            valid = clean.get(key) or {}
+            kept[key] = {name: valid.get(name, item) for name, item in value.items() if name in valid or name not in members}
     return kept
 
 
@@ -137,27 +136,27 @@ def apply_patch(request: Request, obj: Object, schema_name: str) -> Object:
     raise ApiError(415, "UnsupportedMediaType", "415: Unsupported Media Type")
 
 
-def _as_itself(new: Object, kind: Kind) -> str:
-    """The error message for a patch that changes the kind. Type errors under the new kind take precedence, as upstream."""
+def _kind_change_message(new: Object, kind: Kind) -> str:
+    """Return the error message for a patch that changes the kind. As upstream, type errors under the new kind take precedence."""
     version, name = str(new.get("apiVersion")), str(new.get("kind"))
     other = KINDS.find_gvk(version, name)
     problems = [problem for problem in schema.check(new, other.schema) if problem.kind == "type"] if other else []
-    return problems[0].message if problems else meta.unfit(version, name, kind)
+    return problems[0].message if problems else meta.wrong_kind_message(version, name, kind)
 
 
-def _report(resource: Resource, request: Request, old: Object, unknown: list[str]) -> None:
+def _report_strict_errors(resource: Resource, request: Request, old: Object, unknown: list[str]) -> None:
     """Warn about unknown and duplicate fields, or raise ApiError 422 under ``fieldValidation=Strict``."""
     messages = [*request.options.get("duplicates", ()), *unknown]
     validation = request.options.get("fieldValidation") or WARN
     if not messages or validation == IGNORE:
         return
     if validation == STRICT:
-        raise _refused(resource, request, old, strict_sentence(messages))
+        raise _invalid_patch(resource, request, old, strict_error_message(messages))
     for message in messages:
         request.warn(message)
 
 
-def _refused(resource: Resource, request: Request, old: Object, why: str) -> ApiError:
+def _invalid_patch(resource: Resource, request: Request, old: Object, why: str) -> ApiError:
     """The 422 for an invalid result. As upstream, it shows the patched object, or the patch itself for a strategic merge."""
     if request.options.get("patchType") == "strategic":
         return invalid("", "", [field.invalid("patch", go_text(request.obj), why)])
@@ -166,9 +165,9 @@ def _refused(resource: Resource, request: Request, old: Object, why: str) -> Api
 
 def patched_text(resource: Resource, request: Request, old: Object) -> str:
     """The patched object as JSON. Upstream's patch library sorts the keys of the maps that it has changed, and no others."""
-    shown = in_go_order(complete(old, resource.kind.schema), Field("@", ref=resource.kind.schema))
-    new = apply_patch(request, shown, resource.kind.schema)
-    return orjson.dumps({key: _sorted_where_changed(new[key], shown.get(key)) for key in sorted(new)}).decode()
+    original = in_go_order(complete(old, resource.kind.schema), Field("@", ref=resource.kind.schema))
+    new = apply_patch(request, original, resource.kind.schema)
+    return orjson.dumps({key: _sorted_where_changed(new[key], original.get(key)) for key in sorted(new)}).decode()
 
 
 def _sorted_where_changed(new: Any, old: Any) -> Any:

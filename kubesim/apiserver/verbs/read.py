@@ -41,25 +41,25 @@ def get(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, A
     version = _parse_version(request.options.get("resourceVersion"), "")
     if version > api.storage.store.revision:
         raise too_large(version, api.storage.store.revision)
-    found = yield ("get", resource.key(request.namespace, request.name))
-    if found is None:
+    record = yield ("get", resource.key(request.namespace, request.name))
+    if record is None:
         raise not_found(resource.name, request.name)
-    if resource.name in STANDING:
-        return (yield from renew(api.storage, resource, found))
-    return as_read(resource, found)
+    if resource.name in STANDING:  # a Lease may be renewed lazily, when it is read
+        return (yield from renew(api.storage, resource, record))
+    return as_read(resource, record)
 
 
 def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """List objects in key order. Raises 400 for a bad selector or token, 410 when the version asked for is compacted."""
     options = request.options
     matches = compile_selection(resource, request.namespace, options.get("labelSelector", ""), options.get("fieldSelector", ""))
-    revision, after = _position(resource, request, api.storage.store.revision)
+    revision, after = _list_start(resource, request, api.storage.store.revision)
     start, end = resource.range(request.namespace)
     # Upstream serves resourceVersion=0 from its watch cache, which ignores the limit.
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
     if not revision and resource.name in STANDING:
-        for found in (yield ("range", start, end, 0, 0)).kvs:
-            yield from renew(api.storage, resource, found)
+        for record in (yield ("range", start, end, 0, 0)).kvs:
+            yield from renew(api.storage, resource, record)
     items: list[Object] = []
     cursor = start + after.encode() if after else start
     while True:
@@ -78,11 +78,12 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
 
 
 def _page(api: Pipeline, request: Request, start: bytes, end: bytes, revision: int, limit: int) -> Generator[Any, Any, Any]:
+    """Read one range from etcd. Raises 410 if ``revision`` is compacted."""
     if revision and revision < api.storage.store.compact_revision:
         if not request.options.get("continue"):
             raise gone(LIST_TOO_OLD)
         error = gone(TOKEN_TOO_OLD)
-        rest = start[len(_root(api, request)) :].decode()
+        rest = start[len(_range_start(api, request)) :].decode()
         error.details = {}
         error.continue_token = encode_token(-1, rest)  # type: ignore[attr-defined]
         raise error
@@ -90,12 +91,12 @@ def _page(api: Pipeline, request: Request, start: bytes, end: bytes, revision: i
     return page
 
 
-def _root(api: Pipeline, request: Request) -> bytes:
+def _range_start(api: Pipeline, request: Request) -> bytes:
     return api.storage.registry.resource(request.resource).range(request.namespace)[0]
 
 
-def _position(resource: Resource, request: Request, head: int) -> tuple[int, str]:
-    """The revision to read (0: the head) and the key to start at (empty: the first), from the list options."""
+def _list_start(resource: Resource, request: Request, latest: int) -> tuple[int, str]:
+    """Return the revision to list at (0 for the latest) and the key to start at (empty for the first)."""
     options = request.options
     version_text, match, token = options.get("resourceVersion"), options.get("resourceVersionMatch"), options.get("continue")
     _check_options(options)
@@ -105,8 +106,8 @@ def _position(resource: Resource, request: Request, head: int) -> tuple[int, str
             raise bad_request("specifying resource version is not allowed when using continue")
         return max(revision, 0), after
     version = _parse_version(version_text, "invalid resource version: ")
-    if version > head:
-        raise too_large(version, head)
+    if version > latest:
+        raise too_large(version, latest)
     exact = match == "Exact" or (not match and bool(options.get("limit")) and version > 0)
     return (version, "") if exact else (0, "")
 
@@ -128,21 +129,24 @@ def _check_options(options: Mapping[str, Any]) -> None:
         raise invalid("ListOptions", "", errors, "meta.k8s.io")
 
 
-def _parse_version(text: str | None, head: str) -> int:
-    """Parse a resourceVersion; 0 if it is empty. As upstream, an invalid one is a 400 for a list and a 500 for a get."""
+def _parse_version(text: str | None, list_prefix: str) -> int:
+    """Parse a resourceVersion; 0 if it is empty.
+
+    As upstream, an invalid one is a 400 for a list, which passes the start of the message as ``list_prefix``, and a 500 for a get.
+    """
     if not text:
         return 0
     if text.isdecimal() and len(text) <= len(str(UINT64_MAX)) and int(text) <= UINT64_MAX:
         return int(text)
     why = "value out of range" if text.isdecimal() else "invalid syntax"
     message = f"resourceVersion: Invalid value: {field.quote(text)}: strconv.ParseUint: parsing {field.quote(text)}: {why}"
-    raise bad_request(head + message) if head else ApiError(500, "", message)
+    raise bad_request(list_prefix + message) if list_prefix else ApiError(500, "", message)
 
 
-def too_large(version: int, head: int) -> ApiError:
+def too_large(version: int, latest: int) -> ApiError:
     """The 504 for a future resourceVersion. Upstream first waits three seconds for it."""
     details = {"causes": [{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}], "retryAfterSeconds": 1}
-    return ApiError(504, "Timeout", f"Timeout: Too large resource version: {version}, current: {head}", details)
+    return ApiError(504, "Timeout", f"Timeout: Too large resource version: {version}, current: {latest}", details)
 
 
 def encode_token(revision: int, start: str) -> str:
@@ -152,7 +156,7 @@ def encode_token(revision: int, start: str) -> str:
 
 
 def decode_token(token: str) -> tuple[int, str]:
-    """Revision and start key of a continue token; 400 when it is not one of ours."""
+    """Return the revision and the start key in a continue token. Raises 400 if the token is malformed."""
     try:
         content = loads(_from_base64(token))
     except ValueError as error:
@@ -172,10 +176,10 @@ def decode_token(token: str) -> tuple[int, str]:
 
 def _from_base64(token: str) -> bytes:
     """Decode unpadded base64. Raises ValueError with Go's message."""
-    good = next((index for index, letter in enumerate(token) if letter not in _BASE64), len(token))
-    if good < len(token) or good % 4 == 1:
-        raise ValueError(f"illegal base64 data at input byte {good - (good == len(token))}")
-    return base64.urlsafe_b64decode(token + "=" * (-good % 4))
+    valid_count = next((index for index, letter in enumerate(token) if letter not in _BASE64), len(token))
+    if valid_count < len(token) or valid_count % 4 == 1:
+        raise ValueError(f"illegal base64 data at input byte {valid_count - (valid_count == len(token))}")
+    return base64.urlsafe_b64decode(token + "=" * (-valid_count % 4))
 
 
 def _bad_token(why: str) -> ApiError:

@@ -23,27 +23,28 @@ TRIES_MAX = 5
 
 def update(strategy: Strategy, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Any]:
     """Replace an object or a subresource; return it as stored. Raises ApiError 400, 404, 409 or 422."""
-    given = typed(resource, request.obj)
-    check_request(resource, request, given)
-    may_create = strategy.is_whole and resource.kind.allow_create_on_update and given["metadata"].get("resourceVersion") in (None, "", "0")
+    body = with_type_meta(resource, request.obj)
+    check_request(resource, request, body)
+    allows_create = strategy.is_main_resource and resource.kind.allow_create_on_update
+    may_create = allows_create and body["metadata"].get("resourceVersion") in (None, "", "0")
     if may_create and (yield ("get", resource.key(request.namespace, request.name))) is None:
         return (yield from create(api, resource, request))
-    return (yield from transform(api, resource, request, lambda _: given, strategy))
+    return (yield from transform(api, resource, request, lambda _: body, strategy))
 
 
-def typed(resource: Resource, given: Object) -> Object:
-    """The body with the type of the resource, when it came without one."""
-    if given.get("kind") == resource.kind.kind and given.get("apiVersion") == resource.api_version:
-        return given
-    meta.check_type(resource, given)
-    if given.get("kind") and given.get("apiVersion"):
-        return given
-    return {**given, "apiVersion": resource.api_version, "kind": resource.kind.kind}
+def with_type_meta(resource: Resource, body: Object) -> Object:
+    """Return the body with the resource's apiVersion and kind filled in. Raises 400 or 422 if it names another type."""
+    if body.get("kind") == resource.kind.kind and body.get("apiVersion") == resource.api_version:
+        return body
+    meta.check_type(resource, body)
+    if body.get("kind") and body.get("apiVersion"):
+        return body
+    return {**body, "apiVersion": resource.api_version, "kind": resource.kind.kind}
 
 
-def check_request(resource: Resource, request: Request, given: Object) -> None:
+def check_request(resource: Resource, request: Request, body: Object) -> None:
     """Raise 400 when the body names another object than the request."""
-    metadata = given.get("metadata") or {}
+    metadata = body.get("metadata") or {}
     name = metadata.get("name")
     if not name:
         raise bad_request(f"the name of the object ({request.name} based on URL) was undeterminable: name must be provided")
@@ -52,7 +53,7 @@ def check_request(resource: Resource, request: Request, given: Object) -> None:
     meta.check_namespace(request.namespace, metadata.get("namespace"))
 
 
-def whole_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
+def main_resource_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The strategy of the main resource: prepare and validate the updated object, and increment its generation if needed."""
     kind = resource.kind
     obj = kind.prepare_update(new, old)
@@ -62,7 +63,7 @@ def whole_update(api: Pipeline, resource: Resource, request: Request, new: Objec
     if kind.has_generation and meta.is_next_generation(resource, obj, old):
         obj = with_next_generation(obj, old)
     if errors := update_errors(kind, obj, old):
-        refuse(resource, obj, reworded(errors, lambda each: update_errors(kind, each, old), obj, request.options.get("decoded")))
+        raise_if_invalid(resource, obj, reworded(errors, lambda each: update_errors(kind, each, old), obj, request.options.get("decoded")))
     return obj
 
 
@@ -72,7 +73,7 @@ def with_next_generation(obj: Object, old: Object) -> Object:
     return {**obj, "metadata": {**obj["metadata"], "generation": generation}}
 
 
-def refuse(resource: Resource, obj: Object, errors: Sequence[FieldError]) -> None:
+def raise_if_invalid(resource: Resource, obj: Object, errors: Sequence[FieldError]) -> None:
     """Raise 422 when there are field errors."""
     if errors:
         raise invalid(resource.kind.kind, obj["metadata"]["name"], errors, resource.kind.group)
@@ -87,14 +88,14 @@ def transform(
     """
     key = resource.key(request.namespace, request.name)
     for _ in range(TRIES_MAX):
-        found = yield ("get", key)
-        if found is None:
+        record = yield ("get", key)
+        if record is None:
             raise not_found(resource.name, request.name)
-        old = meta.as_read(resource, found)
+        old = meta.as_read(resource, record)
         new = change(old)
         may_retry = check_version(resource, key, new, old, is_patch)
         new = {**new, "metadata": meta.for_update(new["metadata"], old["metadata"])}
-        stored = yield from api.write(resource, request, strategy, new, found)
+        stored = yield from api.write(resource, request, strategy, new, record)
         if stored is not None:
             return stored
         if not may_retry:
@@ -104,12 +105,12 @@ def transform(
 
 def check_version(resource: Resource, key: bytes, requested: Object, old: Object, is_patch: bool = False) -> bool:
     """Raise 409 if the request names another resourceVersion or uid than the stored one. Return whether a conflict may be retried."""
-    given, current = requested["metadata"], old["metadata"]
-    if given is current:
+    sent_metadata, current = requested["metadata"], old["metadata"]
+    if sent_metadata is current:
         return is_patch
-    uid, version = given.get("uid"), given.get("resourceVersion")
+    uid, version = sent_metadata.get("uid"), sent_metadata.get("resourceVersion")
     if uid and uid != current["uid"] and not is_patch:
-        raise conflict(resource.name, current["name"], other_uid(key, uid, current["uid"]))
+        raise conflict(resource.name, current["name"], uid_mismatch_message(key, uid, current["uid"]))
     if is_patch and version in (current["resourceVersion"], None, ""):
         return True
     if not version or version == "0":
@@ -131,9 +132,9 @@ def check_version_text(version: str) -> None:
         raise bad_request(f"resourceVersion: Invalid value: {field.quote(version)}: {why}")
 
 
-def other_uid(key: bytes, given: str, current: str) -> str:
+def uid_mismatch_message(key: bytes, sent: str, current: str) -> str:
     """Upstream's message for a failed uid precondition."""
     return (
         f"StorageError: invalid object, Code: 4, Key: {key.decode()}, ResourceVersion: 0, AdditionalErrorMsg: "
-        f"Precondition failed: UID in precondition: {given}, UID in object meta: {current}"
+        f"Precondition failed: UID in precondition: {sent}, UID in object meta: {current}"
     )

@@ -12,11 +12,11 @@ from kubesim.api import names
 from kubesim.api.kinds.parts.metadata import is_unqualified
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.warnings import words
+from kubesim.apiserver.warnings import common
 from kubesim.apiserver.warnings.pods import claim_warnings, pod_warnings
 from kubesim.types import Object
 
-_TEMPLATES = {
+_TEMPLATE_PATHS = {  # workload resource -> the path from its spec to its Pod template
     "deployments.apps": ("template",),
     "daemonsets.apps": ("template",),
     "replicasets.apps": ("template",),
@@ -25,37 +25,37 @@ _TEMPLATES = {
     "replicationcontrollers": ("template",),
     "cronjobs.batch": ("jobTemplate", "spec", "template"),
 }
-_NAMED_AFTER = {  # where the name of such an object is used
+_NAME_USED_IN = {  # where the name of such an object is used
     "pods": "the Pod's hostname",
     **dict.fromkeys(
         ("deployments.apps", "replicasets.apps", "replicationcontrollers", "jobs.batch", "cronjobs.batch"), "Pod names and hostnames"
     ),
 }
 _CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
-_CLASS_WORDS = 'deprecated since v1.8; use "storageClassName" attribute instead'
+_CLASS_DEPRECATION = 'deprecated since v1.8; use "storageClassName" attribute instead'
 
 
 def warn(resource: Resource, request: Request, obj: Object, old: Object | None) -> None:
     """Add the warnings about ``obj`` to the request. ``old`` is None for a create."""
     if "warnings" not in request.options:
         return
-    if resource.name in _NAMED_AFTER and old is None:
-        _add(request, _name(obj["metadata"].get("name", ""), _NAMED_AFTER[resource.name]))
+    if resource.name in _NAME_USED_IN and old is None:
+        _add(request, _name_warnings(obj["metadata"].get("name", ""), _NAME_USED_IN[resource.name]))
     if resource.name == "pods":
         if old is None:  # as upstream: Pods are updated often, and mostly by controllers
             _add(request, pod_warnings(obj, ""))
-    elif resource.name in _TEMPLATES and (old is None or obj.get("spec") != old.get("spec")):
+    elif resource.name in _TEMPLATE_PATHS and (old is None or obj.get("spec") != old.get("spec")):
         template: Any = obj.get("spec")
-        for step in _TEMPLATES[resource.name]:
-            template = (template or {}).get(step)
+        for key in _TEMPLATE_PATHS[resource.name]:
+            template = (template or {}).get(key)
         if template:
-            _add(request, pod_warnings(template, "spec." + ".".join(_TEMPLATES[resource.name]) + "."))
+            _add(request, pod_warnings(template, "spec." + ".".join(_TEMPLATE_PATHS[resource.name]) + "."))
     if resource.kind.is_custom:
-        _add(request, _finalizers(obj, old))
-    if resource.name in _OTHERS:
-        _add(request, _OTHERS[resource.name](obj))
-    if resource.name in _CREATED and old is None:
-        _add(request, _CREATED[resource.name](obj))
+        _add(request, _finalizer_warnings(obj, old))
+    if resource.name in _ON_WRITE:
+        _add(request, _ON_WRITE[resource.name](obj))
+    if resource.name in _ON_CREATE and old is None:
+        _add(request, _ON_CREATE[resource.name](obj))
 
 
 def _add(request: Request, texts: Iterator[str]) -> None:
@@ -63,17 +63,17 @@ def _add(request: Request, texts: Iterator[str]) -> None:
         request.warn(text)
 
 
-def _name(name: str, used_in: str) -> Iterator[str]:
-    wrong = names.check_dns_label(name)
-    if wrong:
+def _name_warnings(name: str, used_in: str) -> Iterator[str]:
+    problems = names.check_dns_label(name)
+    if problems:
         what = f"this is used in {used_in}, which can result in surprising behavior; a DNS label is recommended"
-        yield f"metadata.name: {what}: [{' '.join(wrong)}]"
+        yield f"metadata.name: {what}: [{' '.join(problems)}]"
 
 
-def _finalizers(obj: Object, old: Object | None) -> Iterator[str]:
+def _finalizer_warnings(obj: Object, old: Object | None) -> Iterator[str]:
     added = set(obj["metadata"].get("finalizers") or ()).difference((old and old["metadata"].get("finalizers")) or ())
     for name in sorted(filter(is_unqualified, added)):
-        preferred = "a domain-qualified finalizer name" + " including a path (/)" * ("." in name)
+        preferred = "a domain-qualified finalizer name" + (" including a path (/)" if "." in name else "")
         yield f'metadata.finalizers: "{name}": prefer {preferred} to avoid accidental conflicts with other finalizer writers'
 
 
@@ -95,7 +95,7 @@ def _service(service: Object) -> Iterator[str]:
         )
     if not is_headless:
         for index, address in enumerate(spec.get("clusterIPs") or ()):
-            yield from words.address(address, f"spec.clusterIPs[{index}]")
+            yield from common.address(address, f"spec.clusterIPs[{index}]")
     else:
         for name, is_used in (
             ("loadBalancerIP", spec.get("loadBalancerIP")),
@@ -105,12 +105,12 @@ def _service(service: Object) -> Iterator[str]:
             if is_used:
                 yield f"spec.{name} is ignored for headless services"
     for index, address in enumerate(external):
-        yield from words.address(address, f"spec.externalIPs[{index}]")
+        yield from common.address(address, f"spec.externalIPs[{index}]")
     if external and not is_headless and type_ != "ExternalName":
         yield "spec.externalIPs is deprecated and may no longer be implemented in some clusters"
-    yield from words.address(spec.get("loadBalancerIP") or "", "spec.loadBalancerIP")
+    yield from common.address(spec.get("loadBalancerIP") or "", "spec.loadBalancerIP")
     for index, network in enumerate(spec.get("loadBalancerSourceRanges") or ()):
-        yield from words.network(network.strip(), f"spec.loadBalancerSourceRanges[{index}]")
+        yield from common.network(network.strip(), f"spec.loadBalancerSourceRanges[{index}]")
     if external and type_ == "ExternalName":
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
     if spec.get("externalName") and type_ != "ExternalName":
@@ -133,7 +133,7 @@ def _ingress(ingress: Object) -> Iterator[str]:
 def _volume(volume: Object) -> Iterator[str]:
     annotations = volume["metadata"].get("annotations") or ()
     if _CLASS_ANNOTATION in annotations:
-        yield f"metadata.annotations[{_CLASS_ANNOTATION}]: {_CLASS_WORDS}"
+        yield f"metadata.annotations[{_CLASS_ANNOTATION}]: {_CLASS_DEPRECATION}"
     if "volume.beta.kubernetes.io/mount-options" in annotations:
         instead = 'deprecated since v1.31; use "mountOptions" attribute instead'
         yield f"metadata.annotations[volume.beta.kubernetes.io/mount-options]: {instead}"
@@ -142,12 +142,12 @@ def _volume(volume: Object) -> Iterator[str]:
         instead = "Instead, the recommended approach is to use dynamic provisioning."
         yield f"spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. {instead}"
     terms = ((spec.get("nodeAffinity") or {}).get("required") or {}).get("nodeSelectorTerms")
-    yield from words.node_terms(terms, "spec.nodeAffinity.required.nodeSelectorTerms")
+    yield from common.node_terms(terms, "spec.nodeAffinity.required.nodeSelectorTerms")
 
 
 def _claim(claim: Object) -> Iterator[str]:
     if _CLASS_ANNOTATION in (claim["metadata"].get("annotations") or ()):
-        yield f"metadata.annotations[{_CLASS_ANNOTATION}]: {_CLASS_WORDS}"
+        yield f"metadata.annotations[{_CLASS_ANNOTATION}]: {_CLASS_DEPRECATION}"
     yield from claim_warnings(claim["spec"], "spec")
 
 
@@ -161,23 +161,25 @@ def _stateful_set(set_: Object) -> Iterator[str]:
 def _storage_class(class_: Object) -> Iterator[str]:
     for index, topology in enumerate(class_.get("allowedTopologies") or ()):
         for number, expression in enumerate(topology.get("matchLabelExpressions") or ()):
-            yield from words.old_label(expression.get("key", ""), f"allowedTopologies[{index}].matchLabelExpressions[{number}].key")
+            yield from common.deprecated_label(expression.get("key", ""), f"allowedTopologies[{index}].matchLabelExpressions[{number}].key")
 
 
 def _runtime_class(class_: Object) -> Iterator[str]:
     for key in sorted((class_.get("scheduling") or {}).get("nodeSelector") or ()):
-        yield from words.old_label(key, "scheduling.nodeSelector")
+        yield from common.deprecated_label(key, "scheduling.nodeSelector")
 
 
-def _kind_of_addresses(slice_: Object) -> Iterator[str]:
+def _address_type(slice_: Object) -> Iterator[str]:
     if slice_.get("addressType") == "FQDN":
         yield "spec.addressType: FQDN endpoints are deprecated"
 
 
 def _endpoint_slice(slice_: Object) -> Iterator[str]:
-    for index, endpoint in enumerate(slice_.get("endpoints") or () if slice_.get("addressType") == "IPv6" else ()):
+    if slice_.get("addressType") != "IPv6":
+        return
+    for index, endpoint in enumerate(slice_.get("endpoints") or ()):
         for number, address in enumerate(endpoint.get("addresses") or ()):
-            yield from words.address(address, f"endpoints[{index}].addresses[{number}]")
+            yield from common.address(address, f"endpoints[{index}].addresses[{number}]")
 
 
 def _csi_driver(driver: Object) -> Iterator[str]:
@@ -192,7 +194,7 @@ def _node(node: Object) -> Iterator[str]:
         yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
 
 
-_OTHERS: dict[str, Callable[[Object], Iterator[str]]] = {
+_ON_WRITE: dict[str, Callable[[Object], Iterator[str]]] = {  # warnings on create and update, by resource
     "services": _service,
     "serviceaccounts": _service_account,
     "persistentvolumes": _volume,
@@ -203,9 +205,9 @@ _OTHERS: dict[str, Callable[[Object], Iterator[str]]] = {
     "endpointslices.discovery.k8s.io": _endpoint_slice,
     "nodes": _node,
 }
-_CREATED: dict[str, Callable[[Object], Iterator[str]]] = {  # warnings on create only
+_ON_CREATE: dict[str, Callable[[Object], Iterator[str]]] = {  # warnings on create only
     "csidrivers.storage.k8s.io": _csi_driver,
     "ingresses.networking.k8s.io": _ingress,
-    "endpointslices.discovery.k8s.io": _kind_of_addresses,
+    "endpointslices.discovery.k8s.io": _address_type,
     "podtemplates": lambda template: pod_warnings(template.get("template") or {}, "template."),
 }

@@ -6,10 +6,12 @@ from typing import NamedTuple
 from kubesim.api.field import quote
 from kubesim.types import Object
 
-_CERTIFICATE = {"certificateChainPath": "chain", "keyPath": "key", "credentialBundlePath": "credential bundle"}
+_CERTIFICATE_FILES = {"certificateChainPath": "chain", "keyPath": "key", "credentialBundlePath": "credential bundle"}
 
 
 class _File(NamedTuple):
+    """A path in a volume. ``source`` names the part of a projected volume that provides it."""
+
     path: str
     source: str = ""
 
@@ -28,7 +30,7 @@ def overlapping_paths(volumes: Sequence[Object]) -> Iterator[str]:
         for source in sources:
             if not source:
                 yield f"{head} (Projected) has no sources provided"
-        for text in _overlaps(file for source in sources for file in _projected(source)):
+        for text in _overlaps(file for source in sources for file in _projected_files(source)):
             yield f"{head} (Projected): overlapping paths: {text}"
 
 
@@ -41,7 +43,7 @@ def _single_sources(volume: Object) -> Iterator[tuple[str, Object]]:
         yield "DownwardAPI", volume["downwardAPI"]
 
 
-def _projected(source: Object) -> Iterator[_File]:
+def _projected_files(source: Object) -> Iterator[_File]:
     for field, what in (("configMap", "ConfigMap"), ("secret", "Secret"), ("downwardAPI", "DownwardAPI")):
         part = source.get(field) or {}
         name = what if field == "downwardAPI" else f"{what} {quote(part.get('name', ''))}"
@@ -52,7 +54,7 @@ def _projected(source: Object) -> Iterator[_File]:
         bundle = source["clusterTrustBundle"]
         yield _File(bundle.get("path", ""), f"ClusterTrustBundle {quote(bundle.get('name') or bundle.get('signerName', ''))}")
     certificate = source.get("podCertificate") or {}
-    yield from (_File(certificate[field], f"PodCertificate {what}") for field, what in _CERTIFICATE.items() if certificate.get(field))
+    yield from (_File(certificate[field], f"PodCertificate {what}") for field, what in _CERTIFICATE_FILES.items() if certificate.get(field))
 
 
 def _overlaps(files: Iterable[_File]) -> Iterator[str]:

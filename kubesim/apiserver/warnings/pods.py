@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from typing import Any
 
 from kubesim.api.field import quote
-from kubesim.apiserver.warnings import words
+from kubesim.apiserver.warnings import common
 from kubesim.apiserver.warnings.paths import overlapping_paths
 from kubesim.types import Object
 
-BYTES = ("memory", "ephemeral-storage")
+BYTE_RESOURCES = ("memory", "ephemeral-storage")
 _VOLUMES = {  # deprecated volume types: field -> (its name in the warning, the message)
     "photonPersistentDisk": ("photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     "gitRepo": ("gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
@@ -32,70 +32,70 @@ _REQUIRED, _PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "prefe
 
 def pod_warnings(pod: Object, path: str) -> Iterator[str]:
     """The warnings about a Pod or a template. ``path`` is the prefix of their field paths: empty, or ending in a dot."""
-    spec, at = pod.get("spec") or {}, f"{path}spec"
+    spec, spec_path = pod.get("spec") or {}, f"{path}spec"
     annotations = (pod.get("metadata") or {}).get("annotations") or {}
     if "nodeSelector" in spec or "affinity" in spec or "topologySpreadConstraints" in spec:
-        yield from _node_choice(spec, at)
+        yield from _scheduling_warnings(spec, spec_path)
     for key, text in _ANNOTATIONS.items():
         if key in annotations:
             yield f"{path}metadata.annotations[{key}]: {text}"
     if volumes := spec.get("volumes"):
-        yield from _volumes(spec, at)
+        yield from _volumes(spec, spec_path)
         yield from overlapping_paths(volumes)
     if aliases := spec.get("hostAliases"):
-        yield from _repetitions(aliases, "ip", f"{at}.hostAliases")
+        yield from _duplicate_warnings(aliases, "ip", f"{spec_path}.hostAliases")
     if secrets := spec.get("imagePullSecrets"):
-        yield from _repetitions(secrets, "name", f"{at}.imagePullSecrets")
+        yield from _duplicate_warnings(secrets, "name", f"{spec_path}.imagePullSecrets")
         for index, secret in enumerate(secrets):
             if not secret.get("name"):
-                yield f'{at}.imagePullSecrets[{index}].name: invalid empty name ""'
+                yield f'{spec_path}.imagePullSecrets[{index}].name: invalid empty name ""'
     if overhead := spec.get("overhead"):
-        yield from words.fractional_bytes(overhead, f"{at}.overhead", BYTES)
+        yield from common.fractional_bytes(overhead, f"{spec_path}.overhead", BYTE_RESOURCES)
     if annotations:
         yield from _security_annotations(spec, annotations, f"{path}metadata.annotations")
-    yield from _containers(spec, at)
+    yield from _containers(spec, spec_path)
     if (spec.get("terminationGracePeriodSeconds") or 0) < 0:
-        yield f"{at}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"
+        yield f"{spec_path}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"
     if affinity := spec.get("affinity"):
-        yield from _pod_affinity(affinity, f"{at}.affinity")
+        yield from _pod_affinity(affinity, f"{spec_path}.affinity")
     for index, server in enumerate((spec.get("dnsConfig") or {}).get("nameservers") or ()):
-        yield from words.address(server, f"{at}.dnsConfig.nameservers[{index}]")
+        yield from common.address(server, f"{spec_path}.dnsConfig.nameservers[{index}]")
     for index, alias in enumerate(spec.get("hostAliases") or ()):
-        yield from words.address(alias.get("ip", ""), f"{at}.hostAliases[{index}].ip")
+        yield from common.address(alias.get("ip", ""), f"{spec_path}.hostAliases[{index}].ip")
 
 
-def _node_choice(spec: Object, at: str) -> Iterator[str]:
+def _scheduling_warnings(spec: Object, spec_path: str) -> Iterator[str]:
     for key in sorted(spec.get("nodeSelector") or ()):
-        yield from words.old_label(key, f"{at}.nodeSelector[{key}]")
+        yield from common.deprecated_label(key, f"{spec_path}.nodeSelector[{key}]")
     affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
-    place = f"{at}.affinity.nodeAffinity"
-    yield from words.node_terms((affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms"), f"{place}.{_REQUIRED}.nodeSelectorTerms")
+    item_path = f"{spec_path}.affinity.nodeAffinity"
+    yield from common.node_terms((affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms"), f"{item_path}.{_REQUIRED}.nodeSelectorTerms")
     for index, term in enumerate(affinity.get(_PREFERRED) or ()):
-        yield from words.node_term(term.get("preference") or {}, f"{place}.{_PREFERRED}[{index}].preference", with_values=True)
+        yield from common.node_term(term.get("preference") or {}, f"{item_path}.{_PREFERRED}[{index}].preference", with_values=True)
     for index, constraint in enumerate(spec.get("topologySpreadConstraints") or ()):
-        place = f"{at}.topologySpreadConstraints[{index}]"
-        yield from words.old_key(constraint.get("topologyKey", ""), f"{place}.topologyKey")
+        item_path = f"{spec_path}.topologySpreadConstraints[{index}]"
+        yield from common.deprecated_label_key(constraint.get("topologyKey", ""), f"{item_path}.topologyKey")
         if constraint.get("labelSelector") is None:
-            yield f"{place}.labelSelector: {_NO_SELECTOR}"
+            yield f"{item_path}.labelSelector: {_NO_SELECTOR}"
 
 
-def _volumes(spec: Object, at: str) -> Iterator[str]:
+def _volumes(spec: Object, spec_path: str) -> Iterator[str]:
     for index, volume in enumerate(spec.get("volumes") or ()):
         for field, (name, text) in _VOLUMES.items():
             if volume.get(field) is not None:
-                yield f"{at}.volumes[{index}].{name}: {text}"
+                yield f"{spec_path}.volumes[{index}].{name}: {text}"
         claim = (volume.get("ephemeral") or {}).get("volumeClaimTemplate")
         if claim:
-            yield from claim_warnings(claim.get("spec") or {}, f"{at}.volumes[{index}].ephemeral.volumeClaimTemplate.spec")
+            yield from claim_warnings(claim.get("spec") or {}, f"{spec_path}.volumes[{index}].ephemeral.volumeClaimTemplate.spec")
 
 
 def claim_warnings(spec: Object, path: str) -> Iterator[str]:
     """The warnings about the spec of a claim."""
     for part in ("requests", "limits"):
-        yield from words.fractional_bytes((spec.get("resources") or {}).get(part), f"{path}.resources.{part}", ("storage",))
+        yield from common.fractional_bytes((spec.get("resources") or {}).get(part), f"{path}.resources.{part}", ("storage",))
 
 
-def _repetitions(items: Any, key: str, path: str) -> Iterator[str]:
+def _duplicate_warnings(items: Any, key: str, path: str) -> Iterator[str]:
     seen: set[str] = set()
     for index, item in enumerate(items):
         text = item.get(key, "")
@@ -119,49 +119,49 @@ def _security_annotations(spec: Object, annotations: Object, path: str) -> Itera
                 yield f'{path}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead'
 
 
-def _containers(spec: Object, at: str) -> Iterator[str]:
+def _containers(spec: Object, spec_path: str) -> Iterator[str]:
     ports = []
     for field in ("initContainers", "containers", "ephemeralContainers"):
         for index, container in enumerate(spec[field]) if spec.get(field) else ():
-            place = f"{at}.{field}[{index}]"
-            yield from _container(container, place)
+            item_path = f"{spec_path}.{field}[{index}]"
+            yield from _container(container, item_path)
             for number, port in enumerate(container.get("ports") or ()):
-                ports.append((port, f"{place}.ports[{number}]"))
+                ports.append((port, f"{item_path}.ports[{number}]"))
     if ports:
         yield from _ports(ports)
 
 
 def _container(container: Object, path: str) -> Iterator[str]:
     resources = container.get("resources") or {}
-    for name in BYTES:
+    for name in BYTE_RESOURCES:
         for part in ("limits", "requests"):
             if name in (resources.get(part) or ()):
-                yield from words.fractional_bytes(resources[part], f"{path}.resources.{part}", (name,))
+                yield from common.fractional_bytes(resources[part], f"{path}.resources.{part}", (name,))
     seen: set[str] = set()
     for index, variable in enumerate(container.get("env") or ()):
         name = variable["name"]
-        value, itself = variable.get("value", ""), f"$({name})"  # a value that extends the previous definition is fine
-        if name in seen and (variable.get("valueFrom") is not None or itself not in value or value == itself):
+        value, self_reference = variable.get("value", ""), f"$({name})"  # a value that extends the previous definition is fine
+        if name in seen and (variable.get("valueFrom") is not None or self_reference not in value or value == self_reference):
             yield f"{path}.env[{index}]: hides previous definition of {quote(name)}, which may be dropped when using apply"
         seen.add(name)
 
 
 def _ports(ports: list[tuple[Object, str]]) -> Iterator[str]:
     """Warnings about duplicate ports and port names, across all containers."""
-    known: dict[tuple[Any, Any], list[tuple[Object, str]]] = {}
+    by_port: dict[tuple[Any, Any], list[tuple[Object, str]]] = {}
     for port, path in ports:
         host_ip, host_port = port.get("hostIP", ""), port.get("hostPort", 0)
         if host_ip and not host_port:
-            yield f"{path}: hostIP set without hostPort: {_shown(port)}"
-        others = known.setdefault((port.get("containerPort"), port.get("protocol")), [])
-        for other, place in others:
+            yield f"{path}: hostIP set without hostPort: {_go_port_text(port)}"
+        others = by_port.setdefault((port.get("containerPort"), port.get("protocol")), [])
+        for other, item_path in others:
             other_ip, other_port = other.get("hostIP", ""), other.get("hostPort", 0)
             if (host_ip, host_port) == (other_ip, other_port):
-                yield f"{path}: duplicate port definition with {place}"
+                yield f"{path}: duplicate port definition with {item_path}"
             elif not host_port or not other_port:
-                yield f"{path}: overlapping port definition with {place}"
+                yield f"{path}: overlapping port definition with {item_path}"
             elif host_port == other_port and bool(host_ip) is not bool(other_ip):
-                yield f"{path}: dangerously ambiguous port definition with {place}"
+                yield f"{path}: dangerously ambiguous port definition with {item_path}"
         others.append((port, path))
     named: dict[str, str] = {}
     for port, path in ports:
@@ -173,7 +173,8 @@ def _ports(ports: list[tuple[Object, str]]) -> Iterator[str]:
             named[name] = path
 
 
-def _shown(port: Object) -> str:
+def _go_port_text(port: Object) -> str:
+    """Format a container port as Go prints the struct."""
     fields = {"Name": "name", "HostPort": "hostPort", "ContainerPort": "containerPort", "Protocol": "protocol", "HostIP": "hostIP"}
     zeros = {"hostPort": 0}
     return "{" + " ".join(f"{shown}:{port.get(name, zeros.get(name, ''))}" for shown, name in fields.items()) + "}"

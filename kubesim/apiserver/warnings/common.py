@@ -19,13 +19,13 @@ _NODE_LABELS = {
 }
 
 
-def old_label(key: str, path: str) -> Iterator[str]:
+def deprecated_label(key: str, path: str) -> Iterator[str]:
     """Warn about a deprecated node label, at a path that includes its key."""
     if key in _NODE_LABELS:
         yield f"{path}: {_NODE_LABELS[key]}"
 
 
-def old_key(key: str, path: str) -> Iterator[str]:
+def deprecated_label_key(key: str, path: str) -> Iterator[str]:
     """Warn about a deprecated node label, at a path that does not include its key."""
     if key in _NODE_LABELS:
         yield f"{path}: {key} is {_NODE_LABELS[key]}"
@@ -40,11 +40,13 @@ def node_terms(terms: Sequence[Object] | None, path: str) -> Iterator[str]:
 def node_term(term: Object, path: str, *, with_values: bool = False) -> Iterator[str]:
     """Warn about deprecated labels in one term, and with ``with_values`` about invalid label values."""
     for index, expression in enumerate(term.get("matchExpressions") or ()):
-        at = f"{path}.matchExpressions[{index}]"
-        yield from old_key(expression.get("key", ""), f"{at}.key")
-        for number, value in enumerate(expression.get("values") or () if with_values else ()):
+        expression_path = f"{path}.matchExpressions[{index}]"
+        yield from deprecated_label_key(expression.get("key", ""), f"{expression_path}.key")
+        if not with_values:
+            continue
+        for number, value in enumerate(expression.get("values") or ()):
             for problem in names.check_label_value(value):
-                yield f"{at}.values[{number}]: {value} is invalid, {problem}"
+                yield f"{expression_path}.values[{number}]: {value} is invalid, {problem}"
 
 
 def fractional_bytes(amounts: Mapping[str, str] | None, path: str, resources: Sequence[str]) -> Iterator[str]:
