@@ -64,8 +64,10 @@ class Health:
         return True
 
 
-def choose(algorithm: str, healthy: Sequence[str], turn: int, source: str, connections: Mapping[str, int]) -> str | None:
-    """Return the backend of a new connection, None when there is no healthy one. ``turn`` counts the connections so far.
+def choose(algorithm: str, healthy: Sequence[str], connection_count: int, source: str, connections: Mapping[str, int]) -> str | None:
+    """Return the backend for a new connection, or None if none is healthy.
+
+    ``connection_count`` is the number of connections ever opened, and ``connections`` has the open ones per backend.
 
     >>> choose("least-connections", ["a", "b"], 0, "client", {"a": 2, "b": 1})
     'b'
@@ -74,7 +76,7 @@ def choose(algorithm: str, healthy: Sequence[str], turn: int, source: str, conne
         return None
     if algorithm == SOURCE_HASH:
         return healthy[crc32(source.encode()) % len(healthy)]
-    in_turn = [healthy[(turn + offset) % len(healthy)] for offset in range(len(healthy))]
+    rotated = [healthy[(connection_count + offset) % len(healthy)] for offset in range(len(healthy))]
     if algorithm == ROUND_ROBIN:
-        return in_turn[0]
-    return min(in_turn, key=lambda backend: connections.get(backend, 0))
+        return rotated[0]
+    return min(rotated, key=lambda backend: connections.get(backend, 0))

@@ -66,14 +66,14 @@ class LoadBalancer:
         self.is_running = False
         self.connection_count = 0  # ever opened
         self.health: dict[str, Health] = {}
-        self.connections: dict[Connection, str] = {}
+        self.connections: dict[Connection, str] = {}  # open connection -> its backend
         self.open_counts: dict[str, int] = {}
         self._kernel = kernel
         self._network = network
         self._vrrp = Vrrp(self.settings, kernel.now_ns)
-        self._epoch = 0
+        self._epoch = 0  # incremented by each start; timers from an earlier epoch are ignored
         self._check_number = 0
-        self._paused: list[tuple[Any, tuple[Any, ...]]] | None = None
+        self._paused: list[tuple[Any, tuple[Any, ...]]] | None = None  # while paused, the queued (function, arguments)
         self._unanswered: dict[str, int] = {}  # backend -> the check that it has not answered
         self._vrrp_timer, self._check_timer, self._check_timeout = Timer(kernel), Timer(kernel), Timer(kernel)
         network.add_host(host, self.receive)
@@ -90,8 +90,8 @@ class LoadBalancer:
         self._vrrp = Vrrp(self.settings, self._kernel.now_ns)
         if self.address.holder == self.host:
             self._vrrp.deadline_ns = self._kernel.now_ns
-        self._later(self._vrrp_timer, 0, self._look_at_address)
-        self._later(self._check_timer, self.check.interval_ns, self._look_at_backends)
+        self._schedule(self._vrrp_timer, 0, self._on_vrrp_timer)
+        self._schedule(self._check_timer, self.check.interval_ns, self._send_health_checks)
 
     def restart(self) -> None:
         """Start the balancer if it is stopped."""
@@ -115,14 +115,14 @@ class LoadBalancer:
 
     def resume(self) -> None:
         """Unfreeze the process and handle the queued messages and timers."""
-        held, self._paused = self._paused or [], None
-        for function, arguments in held:
+        queued, self._paused = self._paused or [], None
+        for function, arguments in queued:
             function(*arguments)
 
-    def _later(self, timer: Timer, delay_ns: int, function: Any, *arguments: Any) -> None:
-        timer.start(delay_ns, self._enter, self._epoch, function, arguments)
+    def _schedule(self, timer: Timer, delay_ns: int, function: Any, *arguments: Any) -> None:
+        timer.start(delay_ns, self._run_timer_callback, self._epoch, function, arguments)
 
-    def _enter(self, epoch: int, function: Any, arguments: tuple[Any, ...]) -> None:
+    def _run_timer_callback(self, epoch: int, function: Any, arguments: tuple[Any, ...]) -> None:
         if not self.is_running or epoch != self._epoch:
             return
         if self._paused is not None:
@@ -130,13 +130,16 @@ class LoadBalancer:
         else:
             function(*arguments)
 
-    # -- skipping idle rounds
+    # -- support for fast-forwarding an idle control plane
 
     def is_steady(self, serving: Collection[str], master: str) -> bool:
-        """Whether further rounds change nothing, as long as only the backends ``serving`` pass checks and ``master`` advertises."""
+        """Whether further health checks and VRRP advertisements would change nothing, so that they can be skipped.
+
+        This assumes that exactly the backends in ``serving`` pass their checks, and that the host ``master`` keeps advertising.
+        """
         has_role = self.address.holder == master and self._vrrp.is_master == (self.host == master)
-        knows_health = all(health.is_steady and health.is_up == (backend in serving) for backend, health in self.health.items())
-        return self._paused is None and has_role and knows_health and not any(backend in serving for backend in self._unanswered)
+        is_health_current = all(health.is_steady and health.is_up == (backend in serving) for backend, health in self.health.items())
+        return self._paused is None and has_role and is_health_current and not any(backend in serving for backend in self._unanswered)
 
     def suspend_timers(self) -> None:
         """Skip advertisements and health checks until ``resume_timers``."""
@@ -155,12 +158,12 @@ class LoadBalancer:
 
     # -- virtual IP
 
-    def _look_at_address(self) -> None:
+    def _on_vrrp_timer(self) -> None:
         now_ns = self._kernel.now_ns
         if self._vrrp.expire(now_ns):
             self._claim()
             self._advertise()
-        self._later(self._vrrp_timer, max(self._vrrp.deadline_ns - now_ns, 0), self._look_at_address)
+        self._schedule(self._vrrp_timer, max(self._vrrp.deadline_ns - now_ns, 0), self._on_vrrp_timer)
 
     def _claim(self) -> None:
         """Take the virtual IP, unless this host is isolated and its gratuitous ARP would reach no other."""
@@ -171,7 +174,7 @@ class LoadBalancer:
         for peer in self.peers:
             self._network.send(self.host, peer, ("vrrp", self.settings.priority))
 
-    def _hear(self, source: str, priority: int) -> None:
+    def _on_advertisement(self, source: str, priority: int) -> None:
         was_master = self._vrrp.is_master
         if self._vrrp.hear(priority, source > self.host, self._kernel.now_ns):
             self._advertise()
@@ -185,23 +188,24 @@ class LoadBalancer:
         """The backends that get new connections."""
         return [backend for backend in self.backends if self.health[backend].is_up]
 
-    def _look_at_backends(self) -> None:
+    def _send_health_checks(self) -> None:
         self._check_number += 1
         for backend in self.backends:
             self._unanswered[backend] = self._check_number
             self._network.send(self.host, backend, ("health", self._check_number))
         timeout_ns = min(self.check.timeout_ns, self.check.interval_ns)
-        self._later(self._check_timeout, timeout_ns, self._judge, self._check_number)
-        self._later(self._check_timer, self.check.interval_ns, self._look_at_backends)
+        self._schedule(self._check_timeout, timeout_ns, self._on_check_timeout, self._check_number)
+        self._schedule(self._check_timer, self.check.interval_ns, self._send_health_checks)
 
-    def _judge(self, number: int) -> None:
-        for backend in [backend for backend, waited in self._unanswered.items() if waited == number]:
-            self._note(backend, False)
+    def _on_check_timeout(self, number: int) -> None:
+        """Count health check ``number`` as failed for every backend that has not responded to it."""
+        for backend in [backend for backend, pending in self._unanswered.items() if pending == number]:
+            self._record_check(backend, False)
 
-    def _note(self, backend: str, is_good: bool) -> None:
+    def _record_check(self, backend: str, is_good: bool) -> None:
         self._unanswered.pop(backend, None)
         if self.health[backend].note(is_good) and not is_good:
-            for connection in [known for known, chosen in self.connections.items() if chosen == backend]:
+            for connection in [each for each, chosen in self.connections.items() if chosen == backend]:
                 self._close(connection)
 
     # -- messages
@@ -223,9 +227,9 @@ class LoadBalancer:
                 self._network.send(self.host, key[0], ("s", key[1], message[2]))
         elif kind == "healthy":
             if self._unanswered.get(source) == key:
-                self._note(source, message[2])
+                self._record_check(source, message[2])
         elif kind == "vrrp":
-            self._hear(source, key)
+            self._on_advertisement(source, key)
         elif kind == "close":
             self._forget((source, key))
         elif key in self.connections:  # closed or refused by its backend

@@ -40,7 +40,7 @@ class VrrpSettings:
 
 
 class Vrrp:
-    """One instance. ``deadline_ns`` is when ``expire`` is to be called.
+    """The VRRP state of one load balancer. Its owner calls ``expire`` at ``deadline_ns``.
 
     >>> backup = Vrrp(VrrpSettings(priority=100), now_ns=0)
     >>> backup.state, backup.deadline_ns
@@ -70,7 +70,10 @@ class Vrrp:
         return True
 
     def hear(self, priority: int, is_greater: bool, now_ns: int) -> bool:
-        """Handle an advertisement, and return whether to send one in reply. ``is_greater``: the sender's address wins a tie."""
+        """Handle a peer's advertisement, and return whether to send one in reply.
+
+        ``is_greater`` is whether the sender's address is greater than this host's, which decides between equal priorities.
+        """
         settings = self.settings
         if self.state == MASTER:
             if priority == 0:

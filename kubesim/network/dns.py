@@ -1,6 +1,6 @@
-"""Names inside a cluster, as CoreDNS answers them: Services, headless Services with their Pods, ExternalName, addresses of Pods.
+"""Resolves names inside a cluster as CoreDNS does: Services, headless Services and their Pods, ExternalNames, and Pod addresses.
 
-The search list of a Pod (``ClusterFirst``) is tried first for a name with fewer than five dots, as its resolv.conf says.
+A name with fewer than five dots is first tried with the suffixes of a Pod's search list, as under ``dnsPolicy: ClusterFirst``.
 
 Upstream: the DNS specification of Kubernetes (schema 1.1.0), pkg/kubelet/network/dns.
 """
@@ -19,7 +19,7 @@ SERVICE_NAME = "kubernetes.io/service-name"
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a name resolves to: addresses in order; ``name`` is the full name that answered, ``cname`` a name outside the cluster."""
+    """A DNS answer. ``name`` is the fully qualified name that matched. An ExternalName outside the cluster gives only a ``cname``."""
 
     name: str
     addresses: tuple[str, ...] = ()
@@ -45,8 +45,8 @@ class Zone:
 
     def resolve(self, name: str, namespace: str = "default") -> Answer:
         """Resolve a name as a Pod in ``namespace`` does. Raises NameNotFound."""
-        for full in self.candidates(name, namespace):
-            answer = self._follow(full)
+        for fqdn in self.candidates(name, namespace):
+            answer = self._lookup_with_cnames(fqdn)
             if answer is not None:
                 return answer
         raise NameNotFound(f"name: {name!r}: no such host (asked from namespace {namespace})")
@@ -58,21 +58,21 @@ class Zone:
         searched = [f"{name}.{suffix}" for suffix in (f"{namespace}.svc.{self.domain}", f"svc.{self.domain}", self.domain)]
         return [*searched, name] if name.count(".") < NDOTS else [name, *searched]
 
-    def _follow(self, full: str) -> Answer | None:
+    def _lookup_with_cnames(self, fqdn: str) -> Answer | None:
         """Follow ExternalNames that lead back into the cluster."""
         for _ in range(CNAME_MAX):
-            answer = self._lookup(full)
+            answer = self._lookup(fqdn)
             if answer is None or not answer.cname.endswith(f".svc.{self.domain}"):
                 return answer
-            full = answer.cname
+            fqdn = answer.cname
         return None
 
-    def _lookup(self, full: str) -> Answer | None:
-        if not full.endswith("." + self.domain):
+    def _lookup(self, fqdn: str) -> Answer | None:
+        if not fqdn.endswith("." + self.domain):
             return None
-        labels = full.removesuffix("." + self.domain).split(".")
+        labels = fqdn.removesuffix("." + self.domain).split(".")
         if labels[-1] == "pod" and len(labels) == 3:
-            return Answer(full, (labels[0].replace("-", "."),)) if labels[0].count("-") == 3 else None
+            return Answer(fqdn, (labels[0].replace("-", "."),)) if labels[0].count("-") == 3 else None
         if labels[-1] != "svc" or not 3 <= len(labels) <= 5:
             return None
         service_name, namespace = labels[-3], labels[-2]
@@ -81,22 +81,22 @@ class Zone:
             return None
         spec = service.get("spec") or {}
         if spec.get("type") == "ExternalName":
-            return Answer(full, cname=spec["externalName"]) if len(labels) == 3 else None
+            return Answer(fqdn, cname=spec["externalName"]) if len(labels) == 3 else None
         if spec.get("clusterIP") not in (None, "", "None"):
-            return Answer(full, (spec["clusterIP"],)) if len(labels) == 3 else None
+            return Answer(fqdn, (spec["clusterIP"],)) if len(labels) == 3 else None
         host = labels[0] if len(labels) == 4 else ""
-        addresses = self._headless(f"{namespace}/{service_name}", host, spec.get("publishNotReadyAddresses") is True)
-        return Answer(full, addresses) if addresses else None
+        addresses = self._headless_addresses(f"{namespace}/{service_name}", host, spec.get("publishNotReadyAddresses") is True)
+        return Answer(fqdn, addresses) if addresses else None
 
-    def _headless(self, key: str, host: str, all_of_them: bool) -> tuple[str, ...]:
+    def _headless_addresses(self, key: str, host: str, include_unready: bool) -> tuple[str, ...]:
         """The addresses behind a headless Service, or of the one Pod that is called ``host`` there."""
-        found: dict[str, None] = {}
+        addresses_seen: dict[str, None] = {}
         for each in self._slices.get(key, ()):
             for endpoint in each.get("endpoints") or ():
                 ready = (endpoint.get("conditions") or {}).get("ready") is not False
-                if (ready or all_of_them) and (not host or host in _hosts(endpoint)):
-                    found.update(dict.fromkeys(endpoint["addresses"]))
-        return tuple(found)
+                if (ready or include_unready) and (not host or host in _hosts(endpoint)):
+                    addresses_seen.update(dict.fromkeys(endpoint["addresses"]))
+        return tuple(addresses_seen)
 
 
 def _hosts(endpoint: ReadOnlyObject) -> Sequence[str]:

@@ -1,4 +1,4 @@
-"""The links between the nodes: which are cut, and how long a packet takes."""
+"""The simulated network links between nodes, which carry Pod traffic: which links are cut, and how long a packet takes on each."""
 
 from collections.abc import Callable, Container, Iterable
 
@@ -13,8 +13,8 @@ class NodeLinks:
     def __init__(self, latency_ns: int = LATENCY_NS) -> None:
         self._latency_ns = latency_ns
         self._cut: dict[tuple[str, str], None] = {}
-        self._islands: list[Container[str]] = []
-        self._slow: dict[tuple[str, str], int] = {}
+        self._isolated_groups: list[Container[str]] = []
+        self._latency_overrides: dict[tuple[str, str], int] = {}
 
     def cut(self, source: str, destination: str) -> None:
         """Drop all traffic from one node to another, in that direction only. O(1)."""
@@ -33,29 +33,32 @@ class NodeLinks:
                     self._cut.update({(source, destination): None for source in one for destination in other})
 
     def isolate(self, group: Container[str]) -> Callable[[], None]:
-        """Cut a group off from all other nodes, also from later ones, and return the undo. The group may grow meanwhile."""
+        """Cut a group of nodes off from all others, including nodes that are added later. Return a function that undoes this.
+
+        ``group`` is not copied, so nodes that the caller adds to it are isolated too.
+        """
 
         def undo() -> None:
-            self._islands = [each for each in self._islands if each is not group]
+            self._isolated_groups = [each for each in self._isolated_groups if each is not group]
 
-        self._islands.append(group)
+        self._isolated_groups.append(group)
         return undo
 
     def heal(self) -> None:
         """Remove all cuts and partitions. Latencies are unchanged."""
         self._cut.clear()
-        self._islands.clear()
+        self._isolated_groups.clear()
 
     def set_latency(self, source: str, destination: str, latency_ns: int) -> None:
         """Make a link slower or faster, both ways. Raises ValueError for a negative time."""
         if latency_ns < 0:
             raise ValueError(f"latency_ns: {latency_ns}: expected 0 or more")
-        self._slow[source, destination] = self._slow[destination, source] = latency_ns
+        self._latency_overrides[source, destination] = self._latency_overrides[destination, source] = latency_ns
 
     def is_cut(self, source: str, destination: str) -> bool:
         """Whether nothing gets from one node to the other."""
-        return (source, destination) in self._cut or any((source in group) != (destination in group) for group in self._islands)
+        return (source, destination) in self._cut or any((source in group) != (destination in group) for group in self._isolated_groups)
 
     def latency_ns(self, source: str, destination: str) -> int:
         """How long a packet takes; 0 on one node."""
-        return 0 if source == destination else self._slow.get((source, destination), self._latency_ns)
+        return 0 if source == destination else self._latency_overrides.get((source, destination), self._latency_ns)

@@ -61,15 +61,15 @@ def check(
         return ALLOWED
     policies = list(policies)
     if source.pod is not None:
-        verdict = _direction(policies, namespaces, EGRESS, source, destination, destination, port, protocol)
+        verdict = _check_direction(policies, namespaces, EGRESS, source, destination, destination, port, protocol)
         if not verdict.allowed:
             return verdict
     if destination.pod is not None and not (source.pod is None and source.node and source.node == destination.node):
-        return _direction(policies, namespaces, INGRESS, destination, source, destination, port, protocol)
+        return _check_direction(policies, namespaces, INGRESS, destination, source, destination, port, protocol)
     return ALLOWED
 
 
-def _direction(
+def _check_direction(
     policies: Sequence[ReadOnlyObject],
     namespaces: Mapping[str, ReadOnlyObject],
     direction: str,
@@ -79,6 +79,10 @@ def _direction(
     port: int,
     protocol: str,
 ) -> Verdict:
+    """Evaluate the ingress or egress policies that select ``subject``, for traffic from or to ``other``.
+
+    ``listener`` is the destination of the connection, in whose Pod named ports are resolved.
+    """
     selecting = [policy for policy in policies if _selects(policy, direction, subject)]
     if not selecting:
         return ALLOWED
@@ -91,10 +95,10 @@ def _direction(
                 return ALLOWED
     assert subject.pod is not None
     metadata = subject.pod["metadata"]
-    way = "ingress to" if direction == INGRESS else "egress from"
+    description = "ingress to" if direction == INGRESS else "egress from"
     names = ", ".join(sorted(policy["metadata"]["name"] for policy in selecting))
     plural = "ies" if len(selecting) > 1 else "y"
-    return Verdict(False, f"{way} {metadata['namespace']}/{metadata['name']} is not allowed by NetworkPolic{plural} {names}")
+    return Verdict(False, f"{description} {metadata['namespace']}/{metadata['name']} is not allowed by NetworkPolic{plural} {names}")
 
 
 def _selects(policy: ReadOnlyObject, direction: str, subject: Peer) -> bool:

@@ -33,7 +33,7 @@ class Endpoint(NamedTuple):
 
 def endpoints_of(slices: Iterable[Mapping[str, Any]]) -> dict[Key, tuple[Endpoint, ...]]:
     """The endpoints by Service port, sorted by ``ip:port``. O(endpoints · log)."""
-    found: dict[Key, dict[str, Endpoint]] = {}
+    by_port: dict[Key, dict[str, Endpoint]] = {}
     for each in slices:
         metadata = each["metadata"]
         labels = metadata.get("labels") or {}
@@ -45,12 +45,12 @@ def endpoints_of(slices: Iterable[Mapping[str, Any]]) -> dict[Key, tuple[Endpoin
             if number is None:
                 continue
             key = (f"{metadata['namespace']}/{service}", port.get("name") or "", port.get("protocol") or "TCP")
-            place = found.setdefault(key, {})
+            by_address = by_port.setdefault(key, {})
             for raw in each.get("endpoints") or ():
                 if raw.get("addresses"):
                     endpoint = _endpoint(raw, number)
-                    place.setdefault(endpoint.address, endpoint)
-    return {key: tuple(place[address] for address in sorted(place)) for key, place in found.items()}
+                    by_address.setdefault(endpoint.address, endpoint)
+    return {key: tuple(by_address[address] for address in sorted(by_address)) for key, by_address in by_port.items()}
 
 
 def _endpoint(raw: Mapping[str, Any], port: int) -> Endpoint:

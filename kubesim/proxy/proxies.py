@@ -32,18 +32,18 @@ class Proxies:
         self.kernel = kernel
         self.mode = mode_named(mode)
         self.factory = factory or InformerFactory(link)
-        self._services = self._watched("services")
-        self._slices = self._watched("endpointslices.discovery.k8s.io")
-        self._nodes = self._watched("nodes")
-        self._version = 0
-        self._compiled = -1
+        self._services = self._watch("services")
+        self._slices = self._watch("endpointslices.discovery.k8s.io")
+        self._nodes = self._watch("nodes")
+        self._version = 0  # incremented by every informer event
+        self._parsed_version = -1  # the version for which ``_ports`` and ``_endpoints`` were computed
         self._ports: list[ServicePort] = []
         self._endpoints: dict[Key, tuple[Endpoint, ...]] = {}
-        self._tables: dict[str, tuple[int, Table | None]] = {}
+        self._tables: dict[str, tuple[int, Table | None]] = {}  # node -> (version, its rules at that version)
         self._balancers: dict[str, Balancer] = {}
-        self._stopped: dict[str, Table] = {}
+        self._stopped: dict[str, Table] = {}  # the last rules of the nodes whose kube-proxy is stopped
 
-    def _watched(self, resource: str) -> Informer:
+    def _watch(self, resource: str) -> Informer:
         informer = self.factory.informer(resource)
         informer.add_handler(self._on_change)
         return informer
@@ -67,20 +67,20 @@ class Proxies:
         return table
 
     def _compile(self, node: str) -> Table:
-        found = self._nodes.objects.get(node)
-        if found is None:
+        node_object = self._nodes.objects.get(node)
+        if node_object is None:
             raise ValueError(f"node: {node!r}: there is no such node; expected one of the {len(self._nodes.objects)} registered ones")
-        if self._compiled != self._version:
+        if self._parsed_version != self._version:
             self._ports = [port for service in self._services.objects.values() for port in ports_of(service)]
             self._endpoints = endpoints_of(self._slices.objects.values())
-            self._compiled = self._version
-        zone = (found["metadata"].get("labels") or {}).get(ZONE_LABEL, "")
-        addresses = (found.get("status") or {}).get("addresses") or ()
+            self._parsed_version = self._version
+        zone = (node_object["metadata"].get("labels") or {}).get(ZONE_LABEL, "")
+        addresses = (node_object.get("status") or {}).get("addresses") or ()
         node_ips = [each["address"] for each in addresses if each["type"] in ("InternalIP", "ExternalIP")]
         return compile_table(node, zone, node_ips, self._ports, self._endpoints)
 
     def route(self, node: str, flow: Flow) -> Route:
-        """What the node does with a flow. Raises ValueError for an unknown node."""
+        """Return the node's routing decision for a new connection. Raises ValueError for an unknown node."""
         balancer = self._balancers.get(node)
         if balancer is None:
             balancer = self._balancers[node] = Balancer(self.mode.chooser())

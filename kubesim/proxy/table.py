@@ -1,6 +1,6 @@
-"""The compiled rules of one node: (address, protocol, port) -> what to do. Pure: objects in, table out.
+"""Compiles the kube-proxy rules of one node: a table from (address, protocol, port) to a Service port and its usable endpoints.
 
-Upstream: the shape that all modes of pkg/proxy share (syncProxyRules); ``modes/`` renders it.
+The table is the same in every proxy mode; ``modes/`` renders it as text. Upstream: syncProxyRules in each mode of pkg/proxy.
 """
 
 from collections.abc import Iterable, Mapping
@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 from kubesim.proxy.endpoint import Endpoint, Key
 from kubesim.proxy.service_port import ServicePort
-from kubesim.proxy.topology import Usable, categorize
+from kubesim.proxy.topology import UsableEndpoints, categorize
 
 CLUSTER_IP, EXTERNAL_IP, LOAD_BALANCER, NODE_PORT = "cluster IP", "external IP", "loadbalancer IP", "nodePort"
-Place = tuple[str, str, int]  # address ("" for every address of the node), protocol, port
+Destination = tuple[str, str, int]  # address ("" for every address of the node), protocol, port
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,8 +19,8 @@ class Rule:
     """The rule for one destination: (address, protocol, port)."""
 
     port: ServicePort
-    kind: str
-    usable: Usable
+    kind: str  # CLUSTER_IP, EXTERNAL_IP, LOAD_BALANCER or NODE_PORT
+    usable: UsableEndpoints  # the endpoints that this node may send the traffic to
 
     @property
     def is_local(self) -> bool:
@@ -35,7 +35,7 @@ class Table:
     node: str
     zone: str
     node_ips: tuple[str, ...]
-    rules: Mapping[Place, Rule] = field(default_factory=dict)
+    rules: Mapping[Destination, Rule] = field(default_factory=dict)
 
     def find(self, ip: str, protocol: str, port: int) -> Rule | None:
         """Return the rule for a destination, or None if it is not a Service's. The node's own IPs match node ports. O(1)."""
@@ -49,15 +49,16 @@ def compile_table(
     node: str, zone: str, node_ips: Iterable[str], ports: Iterable[ServicePort], endpoints: Mapping[Key, tuple[Endpoint, ...]]
 ) -> Table:
     """Compile a node's table. If two Services claim a destination, the first by namespace and name wins. O(ports + endpoints)."""
-    rules: dict[Place, Rule] = {}
+    rules: dict[Destination, Rule] = {}
     for port in sorted(ports, key=lambda each: (each.namespace, each.service, each.port_name, each.protocol)):
         usable = categorize(endpoints.get(port.key, ()), port, node, zone)
-        for kind, ip, number in _places(port):
+        for kind, ip, number in _destinations(port):
             rules.setdefault((ip, port.protocol, number), Rule(port, kind, usable))
     return Table(node, zone, tuple(node_ips), rules)
 
 
-def _places(port: ServicePort) -> Iterable[tuple[str, str, int]]:
+def _destinations(port: ServicePort) -> Iterable[tuple[str, str, int]]:
+    """Yield (kind, address, port number) for each destination at which a Service port can be reached."""
     yield CLUSTER_IP, port.cluster_ip, port.port
     for ip in port.external_ips:
         yield EXTERNAL_IP, ip, port.port

@@ -13,7 +13,7 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 NONE, SAME_ZONE, SAME_NODE = "", "PreferSameZone", "PreferSameNode"
 
 
-class Usable(NamedTuple):
+class UsableEndpoints(NamedTuple):
     """A node's endpoints under the Cluster and Local traffic policies. ``has_any`` is whether any node has a usable one."""
 
     cluster: tuple[Endpoint, ...]
@@ -21,7 +21,7 @@ class Usable(NamedTuple):
     has_any: bool
 
 
-def categorize(endpoints: Sequence[Endpoint], port: ServicePort, node: str, zone: str) -> Usable:
+def categorize(endpoints: Sequence[Endpoint], port: ServicePort, node: str, zone: str) -> UsableEndpoints:
     """Return the endpoints of ``port`` that ``node`` in ``zone`` may use. O(endpoints)."""
     cluster: tuple[Endpoint, ...] = ()
     local: tuple[Endpoint, ...] = ()
@@ -31,9 +31,9 @@ def categorize(endpoints: Sequence[Endpoint], port: ServicePort, node: str, zone
         has_any = bool(cluster)
     if port.uses_local_endpoints:
         has_any = has_any or any(each.ready or (each.serving and each.terminating) for each in endpoints)
-        here = [each for each in endpoints if each.node == node]
-        local = tuple(each for each in here if each.ready) or tuple(each for each in here if each.serving and each.terminating)
-    return Usable(cluster, local, has_any)
+        on_node = [each for each in endpoints if each.node == node]
+        local = tuple(each for each in on_node if each.ready) or tuple(each for each in on_node if each.serving and each.terminating)
+    return UsableEndpoints(cluster, local, has_any)
 
 
 def _cluster_endpoints(endpoints: Sequence[Endpoint], node: str, zone: str) -> tuple[Endpoint, ...]:
@@ -48,7 +48,10 @@ def _cluster_endpoints(endpoints: Sequence[Endpoint], node: str, zone: str) -> t
 
 
 def topology_mode(ready: Sequence[Endpoint], node: str, zone: str) -> str:
-    """How far hints restrict a node: only when every ready endpoint has hints and at least one is meant for this node or zone."""
+    """Return SAME_NODE or SAME_ZONE if topology hints restrict the node's choice of endpoints, and NONE otherwise.
+
+    Hints apply only if every ready endpoint has them and at least one names this node or zone.
+    """
     if ready and all(each.node_hints for each in ready) and any(node in each.node_hints for each in ready):
         return SAME_NODE
     if zone and ready and all(each.zone_hints for each in ready) and any(zone in each.zone_hints for each in ready):

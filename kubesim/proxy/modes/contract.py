@@ -11,7 +11,7 @@ from kubesim.proxy.service_port import ServicePort
 if TYPE_CHECKING:
     from kubesim.proxy.table import Table
 
-Draw = Callable[[int], int]
+Draw = Callable[[int], int]  # draw(n) returns a random integer below n
 AFFINITIES_MAX = 65536
 
 
@@ -27,22 +27,23 @@ class Balancer:
     """One node's endpoint chooser and ClientIP session affinity table. Each use renews an entry, like iptables' ``-m recent``."""
 
     chooser: Chooser
-    _sent: dict[tuple[str, str, str], tuple[str, int]] = field(default_factory=dict)
+    # (Service port name, protocol, client IP) -> (endpoint address, time of last use), least recently used first
+    _affinities: dict[tuple[str, str, str], tuple[str, int]] = field(default_factory=dict)
 
     def choose(self, port: ServicePort, endpoints: Sequence[Endpoint], source_ip: str, now_ns: int, draw: Draw) -> Endpoint:
         """Return the client's sticky endpoint if it is still usable and has not timed out, else the mode's choice."""
         if not port.affinity_seconds:
             return self.chooser(port, endpoints, draw)
         key = (port.name, port.protocol, source_ip)
-        address, since_ns = self._sent.pop(key, ("", 0))
+        address, since_ns = self._affinities.pop(key, ("", 0))
         chosen = None
         if address and now_ns - since_ns <= port.affinity_seconds * SECOND:
             chosen = next((each for each in endpoints if each.address == address), None)
         if chosen is None:
             chosen = self.chooser(port, endpoints, draw)
-        if len(self._sent) >= AFFINITIES_MAX:
-            del self._sent[next(iter(self._sent))]
-        self._sent[key] = (chosen.address, now_ns)
+        if len(self._affinities) >= AFFINITIES_MAX:
+            del self._affinities[next(iter(self._affinities))]
+        self._affinities[key] = (chosen.address, now_ns)
         return chosen
 
 

@@ -1,6 +1,6 @@
-"""Mode iptables: a random endpoint; the dump is what iptables-restore is given (tables filter and nat).
+"""The iptables mode: picks an endpoint at random, and dumps the tables filter and nat in the format of iptables-restore.
 
-Upstream: pkg/proxy/iptables/proxier.go; chain names are the first 16 characters of base32(sha256(name + protocol [+ endpoint])).
+Upstream: pkg/proxy/iptables/proxier.go. Chain names end in the first 16 characters of base32(sha256(name + protocol [+ endpoint])).
 """
 
 from base64 import b32encode
@@ -30,15 +30,16 @@ def chain(prefix: str, port: ServicePort, endpoint: str = "") -> str:
 def dump(table: Table) -> str:
     """The rules of a node as iptables-restore reads them."""
     by_port: dict[str, list[tuple[tuple[str, str, int], Rule]]] = {}
-    for place, rule in table.rules.items():
-        by_port.setdefault(rule.port.name + rule.port.protocol, []).append((place, rule))
+    for destination, rule in table.rules.items():
+        by_port.setdefault(rule.port.name + rule.port.protocol, []).append((destination, rule))
     chains: list[str] = []
     filters: list[str] = []
     nat: list[str] = []
     for entries in by_port.values():
         for (ip, _, number), rule in entries:
-            _entry(rule, ip, number, filters, nat)
-        _port_chains(entries[0][1], {rule.kind for _, rule in entries}, chains, nat)
+            _add_destination_rule(rule, ip, number, filters, nat)
+        _, first_rule = entries[0]
+        _add_port_chains(first_rule, {rule.kind for _, rule in entries}, chains, nat)
     nat.append('-A KUBE-SERVICES -m comment --comment "kubernetes service nodeports; NOTE: this must be the last rule in this chain" '
                "-m addrtype --dst-type LOCAL -j KUBE-NODEPORTS")
     filters += [
@@ -61,35 +62,38 @@ def _match(port: ServicePort) -> str:
     return f"-m {port.protocol.lower()} -p {port.protocol.lower()}"
 
 
-def _entry(rule: Rule, ip: str, number: int, filters: list[str], nat: list[str]) -> None:
+def _add_destination_rule(rule: Rule, ip: str, number: int, filters: list[str], nat: list[str]) -> None:
     """Add the rule that jumps from a destination to its Service port's chain, or rejects or drops it if there are no endpoints."""
     port = rule.port
-    what = f"{port.name} {rule.kind}" if rule.kind != NODE_PORT else port.name
-    where = f"-d {ip} --dport {number}" if ip else f"--dport {number}"
+    description = f"{port.name} {rule.kind}" if rule.kind != NODE_PORT else port.name
+    destination_match = f"-d {ip} --dport {number}" if ip else f"--dport {number}"
     if not (rule.usable.cluster or rule.usable.local):
         table_chain = "KUBE-SERVICES" if rule.kind == CLUSTER_IP else "KUBE-EXTERNAL-SERVICES"
         local = "" if ip else " -m addrtype --dst-type LOCAL"
         missing, verdict = ("has no local endpoints", "DROP") if rule.usable.has_any else ("has no endpoints", "REJECT")
-        filters.append(f'-A {table_chain} -m comment --comment "{port.name} {missing}"{local} {_match(port)} {where} -j {verdict}')
+        matches = f"{_match(port)} {destination_match}"
+        filters.append(f'-A {table_chain} -m comment --comment "{port.name} {missing}"{local} {matches} -j {verdict}')
         return
     target = chain("KUBE-FW" if rule.kind == LOAD_BALANCER and port.source_ranges else "KUBE-EXT", port)
     if rule.kind == CLUSTER_IP:
         target = chain("KUBE-SVL" if port.internal_local else "KUBE-SVC", port)
-    comment = f'"{what}"' if " " in what else what
-    nat.append(f"-A {'KUBE-SERVICES' if ip else 'KUBE-NODEPORTS'} -m comment --comment {comment} {_match(port)} {where} -j {target}")
+    comment = f'"{description}"' if " " in description else description
+    parent_chain = "KUBE-SERVICES" if ip else "KUBE-NODEPORTS"
+    nat.append(f"-A {parent_chain} -m comment --comment {comment} {_match(port)} {destination_match} -j {target}")
 
 
-def _port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[str]) -> None:
+def _add_port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[str]) -> None:
+    """Add the chains of a Service port and of its endpoints. ``kinds`` are the kinds of destination that the port has."""
     port, usable = rule.port, rule.usable
     svc, svl, ext = chain("KUBE-SVC", port), chain("KUBE-SVL", port), chain("KUBE-EXT", port)
     if usable.cluster and (not port.internal_local or port.is_external):
         chains.append(svc)
         nat.append(f'-A {svc} -m comment --comment "{port.name} cluster IP" {_match(port)} -d {port.cluster_ip} --dport {port.port} '
                    f"! -s {CLUSTER_CIDR} -j KUBE-MARK-MASQ")
-        nat.extend(_balance(svc, port, usable.cluster))
+        nat.extend(_balancing_rules(svc, port, usable.cluster))
     if port.uses_local_endpoints and usable.local:
         chains.append(svl)
-        nat.extend(_balance(svl, port, usable.local))
+        nat.extend(_balancing_rules(svl, port, usable.local))
     if kinds - {CLUSTER_IP} and (usable.cluster or usable.local):
         chains.append(ext)
         if port.external_local:
@@ -117,7 +121,7 @@ def _port_chains(rule: Rule, kinds: set[str], chains: list[str], nat: list[str])
         nat.append(f"-A {sep} -m comment --comment {port.name}{affinity} {_match(port)} -j DNAT --to-destination {endpoint.address}")
 
 
-def _balance(name: str, port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterator[str]:
+def _balancing_rules(name: str, port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterator[str]:
     """Yield the load balancing rules. Rule i of n matches with probability 1/(n-i), so all endpoints get an equal share."""
     if port.affinity_seconds:
         for endpoint in endpoints:

@@ -13,7 +13,7 @@ from kubesim.proxy.table import CLUSTER_IP, Table
 
 
 class RoundRobin:
-    """The virtual servers of a node: each remembers the real server it used last, and takes the next in order."""
+    """The round-robin state of one node: the endpoint that each Service port (an IPVS virtual server) has used last."""
 
     __slots__ = ("_last",)
 
@@ -21,7 +21,7 @@ class RoundRobin:
         self._last: dict[tuple[str, str], str] = {}
 
     def __call__(self, port: ServicePort, endpoints: Sequence[Endpoint], draw: Draw) -> Endpoint:
-        """The endpoint after the last one; the first when that one has gone."""
+        """Return the endpoint after the one used last. Start from the first if that was the last in the list or is gone."""
         key = (port.name, port.protocol)
         last = self._last.get(key)
         chosen = next((after for before, after in pairwise(endpoints) if before.address == last), endpoints[0])

@@ -1,6 +1,6 @@
-"""Mode nftables: a random endpoint by ``numgen random``; the dump is the table ``ip kube-proxy`` as ``nft list`` shows it.
+"""The nftables mode: picks an endpoint at random, and dumps the table ``ip kube-proxy`` as ``nft list`` shows it.
 
-Upstream: pkg/proxy/nftables/proxier.go; a chain's name is hash-namespace/service/protocol/port, its hash the first 8 characters.
+Upstream: pkg/proxy/nftables/proxier.go. A chain is named prefix-hash-namespace/service/protocol/port, with a hash of 8 characters.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,28 +24,28 @@ def dump(table: Table) -> str:
     """Render a node's rules: verdict maps from destination to chain, and the chains."""
     services: list[str] = []
     node_ports: list[str] = []
-    missing: list[str] = []
-    missing_ports: list[str] = []
+    no_endpoint_services: list[str] = []
+    no_endpoint_ports: list[str] = []
     chains: list[str] = []
-    done: set[str] = set()
+    chain_names: set[str] = set()
     for (ip, protocol, number), rule in table.rules.items():
-        where = f"{ip} . {protocol.lower()} . {number}" if ip else f"{protocol.lower()} . {number}"
+        destination = f"{ip} . {protocol.lower()} . {number}" if ip else f"{protocol.lower()} . {number}"
         if rule.usable.cluster or rule.usable.local:
-            (services if ip else node_ports).append(f"{where} : goto {_target(rule)}")
+            (services if ip else node_ports).append(f"{destination} : goto {_target(rule)}")
         else:
             verdict = "drop" if rule.usable.has_any else "goto reject-chain"
-            (missing if ip else missing_ports).append(f'{where} comment "{rule.port.name}" : {verdict}')
+            (no_endpoint_services if ip else no_endpoint_ports).append(f'{destination} comment "{rule.port.name}" : {verdict}')
         for name, lines in _chains(rule):
-            if name not in done:
-                done.add(name)
+            if name not in chain_names:
+                chain_names.add(name)
                 chains += [f"  chain {name} {{", *(f"    {line}" for line in lines), "  }"]
     lines = [
         "table ip kube-proxy {",
         '  comment "rules for kube-proxy"',
         *_map("service-ips", "ipv4_addr . inet_proto . inet_service", services),
         *_map("service-nodeports", "inet_proto . inet_service", node_ports),
-        *_map("no-endpoint-services", "ipv4_addr . inet_proto . inet_service", missing),
-        *_map("no-endpoint-nodeports", "inet_proto . inet_service", missing_ports),
+        *_map("no-endpoint-services", "ipv4_addr . inet_proto . inet_service", no_endpoint_services),
+        *_map("no-endpoint-nodeports", "inet_proto . inet_service", no_endpoint_ports),
         "  chain services {",
         "    ip daddr . meta l4proto . th dport vmap @service-ips",
         f"    ip daddr {{ {', '.join(table.node_ips)} }} meta l4proto . th dport vmap @service-nodeports",
@@ -80,9 +80,9 @@ def _chains(rule: Rule) -> Iterator[tuple[str, list[str]]]:
         name = chain("service", port)
         masquerade = (f"ip daddr {port.cluster_ip} {port.protocol.lower()} dport {port.port} ip saddr != {CLUSTER_CIDR} "
                       "jump mark-for-masquerade")
-        yield name, [masquerade, *_balance(port, usable.cluster)]
+        yield name, [masquerade, *_balancing_rules(port, usable.cluster)]
     if port.uses_local_endpoints and usable.local:
-        yield chain("local", port), list(_balance(port, usable.local))
+        yield chain("local", port), list(_balancing_rules(port, usable.local))
     if rule.kind != CLUSTER_IP and (usable.cluster or usable.local):
         lines = ["jump mark-for-masquerade", f"goto {chain('service', port)}"]
         if port.external_local:
@@ -98,7 +98,7 @@ def _chains(rule: Rule) -> Iterator[tuple[str, list[str]]]:
         ]
 
 
-def _balance(port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterator[str]:
+def _balancing_rules(port: ServicePort, endpoints: Sequence[Endpoint]) -> Iterator[str]:
     targets = ", ".join(f"{index} : goto {chain('endpoint', port, each.address)}" for index, each in enumerate(endpoints))
     yield f"numgen random mod {len(endpoints)} vmap {{ {targets} }}"
 
