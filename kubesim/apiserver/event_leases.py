@@ -30,7 +30,7 @@ class EventLeases(SharedLease):
 
     def grant(self) -> Generator[Any, Any, int]:
         """Grant a lease that outlives an Event written now, and return its ID. Concurrent requests may get the same lease."""
-        lease: int = yield ("grant", EVENT_TTL_SECONDS + LONGER_SECONDS)
+        lease: int = yield ("grant", EVENT_TTL_SECONDS + LONGER_SECONDS)  # an etcd request, which the apiserver executes
         if lease == self._newest:
             self.current()  # count one more use
         else:

@@ -163,7 +163,7 @@ class FieldTracker:
         return _with_managers(obj, managed)
 
     def _created_from_cache(self, resource: Resource, request: Request, obj: Object) -> Object | None:
-        """Return the result of ``created`` from a cache, for an object without ``managedFields``. Return None if the cache does not apply.
+        """Return the result of ``created`` from a cache, or None if the cache does not apply.
 
         The field paths of a new object depend only on its keys, on which values are null, and on the contents of its lists. The cache is
         keyed by that structure (see ``_structure_of``).

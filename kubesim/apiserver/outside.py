@@ -55,7 +55,7 @@ class Reply(NamedTuple):
 
 
 Done = Callable[[Reply], object]
-OutboundRequests = Question | list[Question | Reply]  # a list is sent in parallel, and gets a list of replies in the same order
+RequestOrBatch = Question | list[Question | Reply]  # a list is sent in parallel; its replies keep the order
 DEADLINE = "context deadline exceeded"
 
 
@@ -83,7 +83,7 @@ def is_skipped(client: Outside, cluster: Policy, request: Question) -> bool:
     return client.functions.simulated.skips(cluster, *request.service[:2])
 
 
-def send_now(client: Outside, requests: OutboundRequests) -> Any:
+def send_now(client: Outside, requests: RequestOrBatch) -> Any:
     """Send one request or a list of requests synchronously, and return the reply or the list of replies.
 
     Return None if any reply takes time. In a list, each request that has got its reply is replaced by that reply, so that ``send_async``
@@ -97,7 +97,7 @@ def send_now(client: Outside, requests: OutboundRequests) -> Any:
     return None if any(isinstance(each, Question) for each in requests) else requests
 
 
-def send_async(client: Outside, requests: OutboundRequests, done: Callable[[Any], object]) -> None:
+def send_async(client: Outside, requests: RequestOrBatch, done: Callable[[Any], object]) -> None:
     """Send the outstanding requests. ``done`` gets the reply, or the list of them once it is complete."""
     if not isinstance(requests, list):
         client.ask_later(requests, done)

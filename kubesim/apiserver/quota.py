@@ -3,6 +3,8 @@
 Charging is the last step of admission. It raises ``status.used`` of each matching quota by compare-and-put, so concurrent creates cannot
 exceed a quota. If the create then fails, the charge stays until the quota controller recalculates.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 Upstream: plugin/pkg/admission/resourcequota (controller.go: checkQuotas, CheckRequest), pkg/quota/v1/evaluator/core. Not modelled:
 limitedResources; device classes.
 """

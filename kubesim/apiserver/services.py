@@ -2,6 +2,8 @@
 
 The write pipeline calls ``ServiceExtension`` before a write to allocate, and after an update, a delete or a failed write to release.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 Upstream: pkg/registry/core/service/storage/{alloc,storage}.go.
 """
 
@@ -66,9 +68,8 @@ class ServiceExtension:
         spec = yield from self._with_address(storage, service, {**spec}, old, dry_run)
         allocated = {**service, "spec": spec}
         try:
-            if spec.get("type") in WITH_NODE_PORTS and not (
-                spec["type"] == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is False
-            ):
+            opts_out = spec.get("type") == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is False
+            if spec.get("type") in WITH_NODE_PORTS and not opts_out:
                 spec["ports"] = yield from self._with_node_ports(allocated, old, dry_run)
             if _needs_health_check_port(spec):
                 spec["healthCheckNodePort"] = yield from self._health_check_port(allocated, old, dry_run)

@@ -1,5 +1,7 @@
 """An apiserver's access to etcd: cached reads, and the one compare-and-put through which API objects are written.
 
+``put`` is a generator: it yields an etcd request, and the apiserver resumes it with the response.
+
 Upstream: apiserver/pkg/storage.
 """
 

@@ -32,8 +32,8 @@ def rule_matches(rule: Mapping[str, Any], operation: Operation, version: str) ->
     )
 
 
-def _resource_matches(wanted: str, plural: str, subresource: str) -> bool:
-    resource, _, wanted_subresource = wanted.partition("/")
+def _resource_matches(pattern: str, plural: str, subresource: str) -> bool:
+    resource, _, wanted_subresource = pattern.partition("/")
     return resource in (ALL, plural) and wanted_subresource in (ALL, subresource)
 
 

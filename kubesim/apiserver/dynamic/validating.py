@@ -118,7 +118,8 @@ def _evaluate(invocation: Invocation, bindings: Mapping[str, Any]) -> tuple[list
     try:
         return _denials(policy, bindings, unprivileged), [*_annotations(policy, unprivileged)]
     except OutOfBudget as error:
-        return [Denial(0, str(error))] if policy.fails_closed else [], []
+        denials = [Denial(0, str(error))] if policy.fails_closed else []
+        return denials, []
 
 
 def _denials(policy: Policy, bindings: Mapping[str, Any], unprivileged: Mapping[str, Any]) -> list[Denial]:
@@ -141,7 +142,7 @@ def _denials(policy: Policy, bindings: Mapping[str, Any], unprivileged: Mapping[
                 problem, reason = _message(validation, activation, budget), validation.config.get("reason") or INVALID
             except OutOfBudget as error:
                 problem = f"failed messageExpression: {error}"
-        if reason or policy.fails_closed:
+        if reason or policy.fails_closed:  # an evaluation error has no reason, and counts only under ``failurePolicy: Fail``
             denials.append(Denial(index, problem, reason))
     return denials
 

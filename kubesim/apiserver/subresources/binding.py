@@ -3,6 +3,8 @@
 It sets ``spec.nodeName`` and the condition PodScheduled, copies the Binding's annotations and labels, and adds the node's zone and region
 as labels. It clears ``nominatedNodeName``, and does not change the generation.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 Upstream: pkg/registry/core/pod/storage/storage.go (BindingREST, assignPod, setPodNodeAndMetadata), plugin/pkg/admission/podtopologylabels.
 """
 

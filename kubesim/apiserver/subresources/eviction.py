@@ -3,6 +3,8 @@
 ``disruptionsAllowed`` is decremented by compare-and-put before the Pod is deleted, so two evictions cannot use the same disruption. An
 unready Pod may be evicted without using one; it is then deleted only if it has not changed meanwhile.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 Upstream: pkg/registry/core/pod/storage/eviction.go.
 """
 

@@ -1,5 +1,7 @@
 """Delete one object or a collection. Preconditions are checked first; a grace period or finalizers then postpone the removal.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 ``kubesim.apiserver.deletion`` has the rules. Upstream: registry/generic/registry/store.go (Delete, updateForGracefulDeletionAndFinalizers,
 DeleteCollection) and pkg/registry/core/namespace/storage.
 """
@@ -79,7 +81,8 @@ def _try_delete(
         stored = yield from api.storage.put(request, resource, key, obj, record.mod_revision, record.lease)
         if stored is None:
             return None
-        obj, current_revision = stored, int(stored["metadata"]["resourceVersion"])
+        obj = stored
+        current_revision = int(stored["metadata"]["resourceVersion"])
     else:
         current_revision = record.mod_revision
     if not remove_now:

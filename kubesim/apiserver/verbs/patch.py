@@ -5,6 +5,8 @@ types are checked, and unknown fields and nulls are dropped. A server-side apply
 
 The patch formats are in ``kubesim.api.patch``, and server-side apply in ``kubesim.apiserver.managed_fields``.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 Upstream: apiserver/pkg/endpoints/handlers/patch.go.
 """
 

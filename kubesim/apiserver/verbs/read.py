@@ -3,6 +3,8 @@
 A continue token holds the revision of the first page and the next key. If that revision is compacted, the response is 410 with a token that
 continues at the latest revision.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 Upstream: registry/generic/registry/store.go (Get, List), storage/etcd3/store.go and storage/continue.go.
 """
 

@@ -1,5 +1,7 @@
 """Update: the optimistic concurrency loop that updates and patches share, and the strategy of the main resource.
 
+The generators here yield etcd requests, such as ``("get", key)``, and the apiserver resumes them with each response.
+
 Upstream: registry/rest/update.go (BeforeUpdate) and storage/etcd3/store.go (GuaranteedUpdate).
 """
 
