@@ -6,11 +6,13 @@ The baseline interpreter runs this file too, so what a release may lack is impor
 import json
 import resource
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Callable
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -127,7 +129,8 @@ def go(runs: int) -> dict[str, float]:
     """The wall time of a run with faults of the Go example, on the virtual clock if this kubesim has one.
 
     Its webhook, health port and leader election are off, because 8ded9d8 cannot explore a program with them. There the Site looks months
-    old to the program, so the same writes are made without the hour's timer.
+    old to the program, so the same writes are made without the hour's timer. The faults are those that both versions place alike: at each
+    write an error, a lost response and a crash.
     """
     from kubesim.cli.main import COMMANDS
     from kubesim.testing import explore
@@ -139,15 +142,20 @@ def go(runs: int) -> dict[str, float]:
         assert cluster.run_for("70m").get("Site", "blog")["status"]["phase"] == "BackedUp"
         cluster.delete("Site", "blog")
 
+    faults = [f"{kind}:{verb}" for kind in ("internal-error", "lost-answer", "crash-before") for verb in ("create", "update")]
     has_clock, ends = "go" in COMMANDS, []
     with tempfile.TemporaryDirectory() as folder:
         manager, builder = f"{folder}/manager", [sys.executable, "-P", "-m", "kubesim"] if has_clock else []
         subprocess.run([*builder, "go", "build", "-o", manager, "./cmd"], cwd=GO_EXAMPLE, check=True)
-        covered = explore(go_scenario, max_runs=runs + 1, budget=0, progress=lambda *_: ends.append(time.perf_counter()))
-    return {"runs": len(ends) - 1, "writes": covered.writes, "wall_ms": (ends[-1] - ends[0]) * 1000 / (len(ends) - 1)}
+        covered = explore(go_scenario, faults=faults, max_runs=runs, budget=0, progress=lambda *_: ends.append(time.perf_counter()))
+    assert covered.writes >= 4  # the page, the backup, and a status for each
+    assert covered.runs == min(3 * covered.writes, runs)
+    assert not has_clock or not (covered.unreached or covered.inconclusive)  # on the real clock, a fault may miss its request
+    runs_ms = [(end - start) * 1000 for start, end in pairwise(ends)]
+    return {"runs": len(runs_ms), "wall_ms": statistics.mean(runs_ms), "median_wall_ms": statistics.median(runs_ms)}
 
 
-BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20), "go": (go, 16)}
+BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20), "go": (go, 15)}
 
 
 @click.command()
@@ -160,7 +168,9 @@ def main(names: tuple[str, ...], baseline: str | None) -> None:
         result = function(runs)
         if name in ("kopf", "go") and baseline:
             other = json.loads(subprocess.run([baseline, "-P", __file__, name], stdout=subprocess.PIPE, check=True).stdout)[name]
-            result |= {key.replace("_ms", "_speed_up"): other[key] / value for key, value in result.items() if key.endswith("_ms")}
+            times = {key: value for key, value in result.items() if key.endswith("_ms")}
+            result |= {f"baseline_{key}": other[key] for key in times}
+            result |= {key.replace("_ms", "_speed_up"): other[key] / value for key, value in times.items()}
         click.echo(json.dumps({name: {key: round(value, 2) for key, value in result.items()}}))
 
 

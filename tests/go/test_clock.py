@@ -8,12 +8,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from kubesim import Cluster
-from kubesim.kernel.time import HOUR, MILLISECOND, SECOND
-from kubesim.server.programs.virtual_clock import on_grid
+from kubesim.kernel.time import SECOND
 
 PROBE = Path(__file__).with_name("probe")
 
@@ -40,21 +37,21 @@ def test_outside_of_kubesim_the_program_has_the_real_clock_and_its_own_flags(pro
     assert sorted(each.name for each in PROBE.iterdir()) == ["go.mod", "main.go"]
 
 
-def test_round_timers_fire_on_time_in_a_cluster_of_any_date(probe):
-    lines, caveats = readings([probe, "5ms", "29.995s", "30s", "59m", "23h"], "25h")
-    expected = [0.005, 30, 60, 3600, 86400]
-    assert [age for _, age, _ in lines] == pytest.approx(expected, rel=0.002, abs=0.03) and not caveats
-    assert [date for _, _, date in lines] == pytest.approx(expected, rel=0.002, abs=1)
+def test_timers_fire_on_time_in_a_cluster_of_any_date(probe):
+    lines, caveats = readings([probe, "5ms", "29.995s", "10m30s", "17.5s", "48m42.5s", "23h"], "25h")
+    expected = [0.005, 30, 660, 677.5, 3600, 86400]
+    assert [age for _, age, _ in lines] == pytest.approx(expected, abs=0.03) and not caveats
+    assert [date for _, _, date in lines] == pytest.approx(expected, abs=1)
+
+
+def test_with_several_processors_a_timer_is_late_by_at_most_one_percent(probe):
+    [(_, age, _)], caveats = readings([probe, "11m"], "12m", env={"GOMAXPROCS": "2"})
+    assert 660 <= age <= 660 * 1.01 + 0.01 and not caveats
 
 
 def test_a_timer_has_fired_at_the_end_of_a_run_and_never_early(probe):
     assert len(readings([probe, "47m"], "47m1s")[0]) == 1
     assert readings([probe, "47m"], "46m59s")[0] == []
-
-
-@given(st.integers(1, 1000 * HOUR))
-def test_a_timer_is_late_by_less_than_its_own_length(delay_ns):
-    assert delay_ns <= on_grid(delay_ns) <= 2.01 * delay_ns + 25 * MILLISECOND
 
 
 class Slow(BaseHTTPRequestHandler):

@@ -9,7 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from kubesim import Cluster
 from kubesim.cli.main import main
+from kubesim.kernel.time import SECOND
 from tests.testing.controllers.kit import IS_FULL
 
 EXAMPLE = Path(__file__).parents[2] / "examples/go-operator"
@@ -57,10 +59,39 @@ def test_the_envtest_suite_passes_unchanged(manager, tmp_path):
     assert result.returncode == 0 and result.stdout.count("--- PASS") == 3, result.stdout + result.stderr
 
 
+def start(cluster, manager):
+    return cluster.add_operator([manager, "--leader-elect", "--webhook-port=0", "--health-probe-bind-address=0"], timeout=120)
+
+
+def test_requeue_after_is_on_time_without_a_stop_for_each_lease_renewal_or_metrics_tick(manager):
+    with Cluster(nodes=1) as cluster:
+        cluster.apply(EXAMPLE / "config/crd")
+        operator, turns, writes = start(cluster, manager), [], []
+        turn = operator.clock.turn
+        operator.clock.turn = lambda: (turns.append(cluster.kernel.now_ns), turn())
+        cluster.apiserver.audit.append(lambda time_ns, request, obj, revision: writes.append((obj["metadata"]["name"], time_ns)))
+        site = {"apiVersion": "example.com/v1", "kind": "Site", "metadata": {"name": "blog"}}
+        cluster.apply({**site, "spec": {"content": "hello", "backupAfter": "11m7s"}})
+        created_seconds = cluster.kernel.now_ns // SECOND  # as in creationTimestamp
+        cluster.run_for("1h")
+        assert dict(writes)["blog-backup"] / SECOND - created_seconds == pytest.approx(667, abs=0.01)
+        assert cluster.kernel.now_ns - dict(writes)["sites.example.com"] <= 2 * SECOND  # the Lease
+        assert len(turns) < 60
+
+
+def test_a_leader_keeps_its_lease_from_a_second_replica(manager):
+    with Cluster(nodes=1) as cluster:
+        cluster.apply(EXAMPLE / "config/crd")
+        start(cluster, manager)
+        holder = cluster.get("Lease", "sites.example.com")["spec"]["holderIdentity"]
+        start(cluster, manager)
+        assert cluster.run_for("3m").get("Lease", "sites.example.com")["spec"]["holderIdentity"] == holder
+
+
 def test_the_bug_behind_an_hours_timer_is_found(explore):
     found = explore(["--fault", "lost-answer:create", "--budget", "0"], ["--bug"])["violation"]
     assert found["name"] == "end-state/ConfigMap-extra/create-configmaps"
-    assert next(float(line.split("s")[0]) for line in found["timeline"] if "FAULT" in line) == pytest.approx(3600, abs=10)
+    assert next(float(line.split("s")[0]) for line in found["timeline"] if "FAULT" in line) == pytest.approx(3600, abs=1)
 
 
 def test_without_the_bug_crashes_and_conflicts_do_no_harm(explore):

@@ -12,8 +12,9 @@ VARIABLE = "KUBESIM_CLOCK"
 class Reading(NamedTuple):
     """What a program waits for."""
 
-    timer_ns: int  # the time of its next timer
     call_seconds: float  # the real age of its latest unanswered request to another server; infinite if there is none
+    renewal_ns: int  # when it next renews a leader election Lease; centuries ahead if it holds none
+    timers_ns: list[int]  # when its other timers are due, earliest first, without the housekeeping of its libraries
 
 
 class ClockLink:
@@ -61,8 +62,8 @@ class ClockLink:
             return None
         if (other := self._next_connection()) is not None:  # a second process stays on the real clock
             other.close()
-        timer_ns, call_ms = map(int, response.split())
-        return Reading(timer_ns, call_ms / 1000 if call_ms >= 0 else math.inf)
+        call_ms, renewal_ns, *timers_ns = map(int, response.split())
+        return Reading(call_ms / 1000 if call_ms >= 0 else math.inf, renewal_ns, timers_ns)
 
     def _next_connection(self) -> socket.socket | None:
         try:
@@ -75,7 +76,7 @@ class ClockLink:
             return ""
         try:
             self._connection.sendall(b"%d %d\n" % (now_ns, self._api_port))
-            return self._connection.recv(1024).decode().strip()  # the program writes each line with one call
+            return self._connection.recv(4096).decode().strip()  # the program writes each line with one call
         except OSError as error:
             self.has_timed_out = isinstance(error, TimeoutError)
             return ""

@@ -6,6 +6,7 @@ from typing import Protocol
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
+from kubesim.server.programs.leases import HeldLeases
 from kubesim.server.programs.requests import Requests
 
 
@@ -45,6 +46,7 @@ class Program(Protocol):
     supervisor: Supervisor
     wakeup: Wakeup
     requests: Requests
+    leases: HeldLeases
     clock: Clock
     real_patience: float
 

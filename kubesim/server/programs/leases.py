@@ -13,15 +13,25 @@ class HeldLeases:
 
     After a restart it would wait until its own Lease expires, usually for 15 s. That outlasts its patience, and the faults that follow a
     restart. Releasing the Lease is the same as a shorter lease duration, since the former holder is dead.
+
+    Attributes:
+        is_contended: Whether another client has requested one of them, and would take it if it were not renewed in time.
     """
 
     def __init__(self, plane: ControlPlane) -> None:
+        self.is_contended = False
         self._plane = plane
         self._holders: dict[tuple[str, str], str] = {}
 
     def on_write(self, lease: Object) -> None:
         """Record a Lease that the program has written."""
         self._holders[meta.namespace_of(lease), meta.name_of(lease)] = _holder(lease)
+
+    def note_other_candidate(self, namespace: str, name: str) -> bool:
+        """Record another client's request for a Lease. Return whether the program holds that Lease."""
+        is_held = (namespace, name) in self._holders
+        self.is_contended |= is_held
+        return is_held
 
     def release(self) -> None:
         """Release those that no other candidate has taken meanwhile."""

@@ -57,7 +57,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self._env = env
         self._child: Child | None = None
         self._link: ClockLink | None = None
-        self._leases = HeldLeases(supervisor.plane)
+        self.leases = HeldLeases(supervisor.plane)
         self._has_begun = False  # whether it has requested a resource
         self._progress_count = self._attempt_count = 0
         self._ports: frozenset[int] = frozenset()
@@ -81,7 +81,7 @@ class ProcessOperator(Operator, ExternalProgram):
     def start(self) -> None:
         self._kill_now()
         self.gateway.release()  # refuses what the last process had sent
-        self._leases.release()
+        self.leases.release()
         self.start_count += 1
         start_seconds = time.monotonic()
         self._spawn()
@@ -201,6 +201,8 @@ class ProcessOperator(Operator, ExternalProgram):
 
     def _on_attempt(self, attempt: Attempt, fault: str) -> None:
         if attempt.user != self.name:
+            if attempt.resource == LEASES and self.leases.note_other_candidate(attempt.namespace, attempt.name):
+                self.wakeup.set()
             return
         if attempt.verb != "event":
             self._read_output()
@@ -212,7 +214,7 @@ class ProcessOperator(Operator, ExternalProgram):
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         self.requests.on_write(request.resource, revision)
         if request.resource == LEASES and request.user == self.name:
-            self._leases.on_write(obj)
+            self.leases.on_write(obj)
         if self._progress_count != self.supervisor.progress.count:
             self._progress_count = self.supervisor.progress.count
             self._on_change(is_outside=request.user == USER)

@@ -1,41 +1,20 @@
-"""A Go program on the cluster's clock. Whenever it is idle, both clocks jump to its next timer.
+"""Runs a Go program from ``kubesim go build`` on the cluster's clock. Whenever the program is idle, both clocks jump to its next timer.
 
-A manager always has timers of half a second (metrics of its queues) and two seconds (leader election). Visiting each would take seconds
-for every hour. So the longer nothing has happened, the coarser the grid of times at which timers fire. The grid starts at the last
-activity and has round steps, so a usual ``RequeueAfter`` falls on it.
+A turn is one exchange in which the program gets the time and its watch events, and its requests are served until it is idle.
+``timers.py`` decides when the next turn is due.
 """
 
 import math
 import time
 
 from kubesim.cluster.custom.contract import TIMER_NS_MAX
-from kubesim.kernel.time import HOUR, MILLISECOND, MINUTE, SECOND
+from kubesim.kernel.time import HOUR, MILLISECOND, SECOND
 from kubesim.server.programs.clock_link import ClockLink
 from kubesim.server.programs.contract import Clock, Program
+from kubesim.server.programs.timers import PendingTimers
 
-# Up to so long after the last activity, timers fire at multiples of this step. Later ones fire at full hours.
-GRID = (
-    (SECOND, MILLISECOND),
-    (5 * SECOND, SECOND),
-    (30 * SECOND, 5 * SECOND),
-    (2 * MINUTE, 30 * SECOND),
-    (10 * MINUTE, MINUTE),
-    (HOUR, 5 * MINUTE),
-    (3 * HOUR, 30 * MINUTE),
-)
-REACTION_NS = 20 * MILLISECOND  # a timer is set a little after the activity that causes it
 CALL_POLL_SECONDS = 0.005
-STRETCH = 1000  # each time of the grid is late by this fraction, so that a timer that was set at one of them meets a later one
-
-
-def on_grid(delay_ns: int) -> int:
-    """When a timer fires that is due ``delay_ns`` after the last activity."""
-    if delay_ns <= GRID[0][0]:
-        return -(-delay_ns // MILLISECOND) * MILLISECOND
-    nominal_ns = (delay_ns - REACTION_NS) * STRETCH // (STRETCH + 1)
-    step_ns = next((step_ns for end_ns, step_ns in GRID[1:] if nominal_ns <= end_ns), HOUR)
-    rounded_ns = -(-nominal_ns // step_ns) * step_ns
-    return max(rounded_ns + rounded_ns // STRETCH + REACTION_NS, delay_ns)
+HORIZON_NS = 100 * 365 * 24 * HOUR  # a later timer is never scheduled
 
 
 class VirtualClock(Clock):
@@ -45,7 +24,8 @@ class VirtualClock(Clock):
         self._operator = operator
         self._kernel = operator.kernel
         self._link = link
-        self._now_ns = self._activity_ns = self._timer_ns = self._kernel.now_ns  # ``_now_ns`` is ahead while a webhook waits for a timer
+        self._now_ns = self._kernel.now_ns  # the program's time, which is ahead of the cluster's while a webhook waits for a timer
+        self._timers = PendingTimers(self._now_ns)
         self._start_ns = self._now_ns
         self._until_ns = 0
         self._news = -1
@@ -58,8 +38,8 @@ class VirtualClock(Clock):
         return (max(self._now_ns, self._kernel.now_ns) - self._start_ns) / SECOND
 
     def on_change(self, is_outside: bool) -> None:
-        if self._activity_ns != self._kernel.now_ns:
-            self._activity_ns = self._kernel.now_ns
+        if self._timers.activity_ns != self._kernel.now_ns:
+            self._timers.note_activity(self._kernel.now_ns)
             self._plan()
 
     def before_run(self, until_ns: int) -> None:
@@ -74,7 +54,7 @@ class VirtualClock(Clock):
         self._settle()
         if self._news != self._operator.requests.news_count or self._kernel.now_ns <= self._operator.supervisor.faults.held_until_ns:
             self._news = self._operator.requests.news_count
-            self._activity_ns = self._kernel.now_ns
+            self._timers.note_activity(self._kernel.now_ns)
         self._plan()
 
     def catch_up(self) -> None:
@@ -85,7 +65,7 @@ class VirtualClock(Clock):
         until_ns = self._start_ns + int(until_seconds * SECOND) + MILLISECOND
         self._settle()
         if self._operator.is_in_webhook:
-            self._set(min(self._timer_ns + MILLISECOND, until_ns))
+            self._set(min(self._timers.next_ns + MILLISECOND, until_ns))
         self._operator.serve_until_idle()
 
     @property
@@ -105,7 +85,7 @@ class VirtualClock(Clock):
                 self._given_up_seconds, self._known_processes = time.monotonic(), operator.process_ids
                 return
             operator.serve_for(CALL_POLL_SECONDS)
-        self._timer_ns = self._now_ns  # it polls without a pause
+        self._timers.update(self._now_ns, self._now_ns, [self._now_ns])  # it polls without a pause
 
     def _set(self, now_ns: int) -> None:
         self._now_ns = max(self._now_ns, now_ns)
@@ -115,19 +95,21 @@ class VirtualClock(Clock):
         if reading is None:
             self._operator.on_clock_lost()
         else:
-            self._timer_ns, self._call_seconds = reading
+            self._call_seconds = reading.call_seconds
+            self._timers.update(self._now_ns, reading.renewal_ns, reading.timers_ns)
 
     def _plan(self) -> None:
         operator = self._operator
         if not self._is_current or operator.requests.is_held:
             return
-        due_ns = max(self._timer_ns, self._now_ns + 1)
-        wake_ns = due_ns + MILLISECOND  # while a request is open, its deadline must not be overtaken
-        if not operator.requests.is_any_open:
-            wake_ns = self._activity_ns + on_grid(max(due_ns - self._activity_ns, 1))
+        due_ns = max(self._timers.next_ns, self._now_ns + 1)
+        if operator.requests.is_any_open:  # the clock must not jump past the deadline of a request
+            wake_ns = due_ns + MILLISECOND
+        else:
+            wake_ns = self._timers.next_stop_ns(operator.leases.is_contended)
         if due_ns <= self._until_ns:  # at the end of a run, every timer that is due has fired
             wake_ns = min(wake_ns, self._until_ns)
-        is_reachable = wake_ns - self._kernel.now_ns < 100 * 365 * 24 * HOUR
+        is_reachable = wake_ns - self._kernel.now_ns < HORIZON_NS
         operator.set_timer(wake_ns if is_reachable else None, operator.wakeup.set)
 
     def busy_until_ns(self) -> int:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from kubesim.types import Object
 
-SOURCES = ("kubesim_calls.go", "kubesim_clock.go", "kubesim_clock_amd64.s")
+SOURCES = ("kubesim_calls.go", "kubesim_clock.go", "kubesim_clock_amd64.s", "kubesim_timers.go")
 PLATFORM = "linux/amd64"
 CHECKED_LINKNAMES = (1, 23)  # from this version on, the linker needs a flag to let a package name the runtime's symbols
 

@@ -7,8 +7,8 @@
 // and a deadline has to be in the past once its timer has fired.
 //
 // The protocol on the Unix socket $KUBESIM_CLOCK is one line in each direction. kubesim sends the time, in nanoseconds since 1970, and
-// the port of the apiserver. The first response is "ok", or the reason for staying on the real clock. Every later one has the time of
-// the next timer and the result of kubesimOpenCall.
+// the port of the apiserver. The first response is "ok", or the reason for staying on the real clock. Every later one has the result
+// of kubesimOpenCall, and the times that kubesimPendingTimers returns.
 
 package main
 
@@ -64,6 +64,7 @@ func init() {
 		return
 	}
 	kubesimTune()
+	kubesimFindTimers()
 	fmt.Fprintln(link, "ok")
 	go kubesimFollow(link, lines)
 }
@@ -142,10 +143,19 @@ func kubesimFollow(link *os.File, lines *bufio.Reader) {
 		if lag := now - kubesimEpoch - kubesimNanotime(); lag > 0 {
 			atomic.AddInt64(&kubesimOffset, lag)
 		}
-		next := kubesimNextTimer()
-		if kubesimEpoch > 0 && next > math.MaxInt64-kubesimEpoch {
-			next = math.MaxInt64 - kubesimEpoch
+		renewal, others := kubesimPendingTimers()
+		response := []interface{}{kubesimOpenCall(apiPort), kubesimWallTime(renewal)}
+		for _, when := range others {
+			response = append(response, kubesimWallTime(when))
 		}
-		fmt.Fprintln(link, next+kubesimEpoch, kubesimOpenCall(apiPort))
+		fmt.Fprintln(link, response...)
 	}
+}
+
+// kubesimWallTime converts a monotonic time to nanoseconds since 1970, without overflow.
+func kubesimWallTime(monotonic int64) int64 {
+	if kubesimEpoch > 0 && monotonic > math.MaxInt64-kubesimEpoch {
+		return math.MaxInt64
+	}
+	return monotonic + kubesimEpoch
 }
