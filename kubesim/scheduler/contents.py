@@ -1,4 +1,4 @@
-"""What a scheduling engine holds: nodes, Pods and other objects. ``SchedulingEngine`` adds the decisions."""
+"""The base class of ``SchedulingEngine``: it stores nodes, Pods and other objects. The subclass adds the scheduling decisions."""
 
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
@@ -9,7 +9,7 @@ from kubesim.api.plain import Interner
 from kubesim.api.resizes import held_spec
 from kubesim.scheduler.placement.sampling import Sampler
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.runtime.undo import Recorder, reserve_again
+from kubesim.scheduler.runtime.undo import UndoRecorder, reserve_again
 from kubesim.scheduler.state.cache import Cache
 from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.node_table import NodeTable
@@ -25,29 +25,33 @@ if TYPE_CHECKING:
 NOTHING: Object = {}
 
 
-class Contents:
-    """The state of an engine, and the methods that read and change it. While a trial is open, each change is recorded for its undo."""
+class EngineState:
+    """The state of an engine, and the methods that read and change it.
+
+    While a trial (``engine.trial()``) is open, each change is recorded so that it can be undone. With ``samples_nodes``, the node order for
+    ``percentageOfNodesToScore`` is maintained too.
+    """
 
     def __init__(self, copies_input: bool, samples_nodes: bool) -> None:
         self.table = NodeTable()
         self.objects = Objects()
         self.nominator = Nominator(self.table)
         self.cache = Cache(self.table)
-        self.memo = FactsMemo()
-        self.waiting = WaitingPods()
+        self.memo = FactsMemo()  # the cache of parsed Pod specs
+        self.waiting = WaitingPods()  # the Pods that wait at Permit
         self.gangs = Gangs()
         self.frameworks: dict[str, Framework] = {}  # by scheduler name
         self.open_trials: list[Trial] = []  # the innermost is last
-        self.recorder = Recorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
-        self._own: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
+        self.recorder = UndoRecorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
+        self._intern: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
         self._sampler = Sampler(self.table)
-        self._samples = samples_nodes
+        self._samples_nodes = samples_nodes
 
     def parse(self, pod: Object) -> PodInfo:
         """Return a Pod as plugins see it. Raises ValueError for a malformed Pod."""
         if (kind := pod.get("kind") or "Pod") != "Pod":
             raise ValueError(f"expected a Pod, not a {kind}; for a workload, make a Pod from its template")
-        pod = self._own(pod)
+        pod = self._intern(pod)
         try:
             return self.memo.info(pod)
         except (KeyError, ValueError) as error:
@@ -58,14 +62,14 @@ class Contents:
 
     def add_node(self, node: Object) -> None:
         """Add a node, or replace it by its new state. As in the API, ``status.allocatable`` defaults to ``status.capacity``."""
-        node = self._own(node)
+        node = self._intern(node)
         status = node.get("status") or NOTHING
         if status.get("allocatable") is None and status.get("capacity"):
             node = {**node, "status": {**status, "allocatable": status["capacity"]}}
         if self.open_trials:
             self._save_node(node["metadata"]["name"], node["metadata"].get("labels") or {})
         self.table.set_node(node)
-        if self._samples:
+        if self._samples_nodes:
             self._sampler.order.set(node["metadata"]["name"], node["metadata"].get("labels") or {})
 
     def remove_node(self, name: str) -> None:
@@ -73,14 +77,14 @@ class Contents:
         if self.open_trials:
             self._save_node(name, None)
         self.table.remove_node(name)
-        if self._samples:
+        if self._samples_nodes:
             self._sampler.order.remove(name)
 
     def add_pod(self, pod: Object) -> None:
         """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
         info = self.parse(pod)
-        if "status" in info.obj and (held := held_spec(info.obj)) is not info.obj["spec"]:
-            info = PodInfo(info.obj, self.memo.facts(held))
+        if "status" in info.obj and (effective_spec := held_spec(info.obj)) is not info.obj["spec"]:
+            info = PodInfo(info.obj, self.memo.facts(effective_spec))
         if self.open_trials:
             self.recorder.save_pod(info)
         self.cache.add(info)
@@ -94,19 +98,19 @@ class Contents:
             self.recorder.save_pod(info)
         self.waiting.remove(info.uid)
         self.cache.remove(info.uid)
-        self.gangs.lost(info)
+        self.gangs.remove_member(info)
 
     def set_object(self, resource: str, obj: Object) -> None:
         """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``."""
         if self.open_trials:
             self.recorder.save_object(resource, obj)
-        self.objects.set(resource, self._own(obj))
+        self.objects.set(resource, self._intern(obj))
 
     def remove_object(self, resource: str, obj: Object) -> None:
         """Undo ``set_object``."""
         if self.open_trials:
             self.recorder.save_object(resource, obj)
-        self.objects.remove(resource, self._own(obj))
+        self.objects.remove(resource, self._intern(obj))
 
     def nominate(self, pod: Object, node_name: str) -> None:
         """Nominate a pending Pod to a node, as preemption does."""
@@ -138,22 +142,21 @@ class Contents:
         """Return the names of nodes whose Pods request more than is allocatable. Scheduling alone never causes this."""
         table = self.table
         count = table.row_count
-        over_N = (table.used_NR[:count] > table.allocatable_NR[:count]).any(axis=1) | (
-            table.pod_count_N[:count] > table.pod_count_max_N[:count]
-        )
-        return [str(table.names[row]) for row in np.flatnonzero(over_N)]
+        exceeds_resources = (table.used_NR[:count] > table.allocatable_NR[:count]).any(axis=1)
+        exceeds_pod_limit = table.pod_count_N[:count] > table.pod_count_max_N[:count]
+        return [str(table.names[row]) for row in np.flatnonzero(exceeds_resources | exceeds_pod_limit)]
 
     def _save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
-        if self._samples:
+        if self._samples_nodes:
             self._sampler.save_node(name, labels)
         self.table.save_node(name)
 
     # ---- copying -------------------------------------------------------------------------------------------------------------
 
-    def _fill_from(self, source: "Contents") -> None:
+    def _fill_from(self, source: "EngineState") -> None:
         """Fill this empty engine. API objects are shared, since neither engine modifies them."""
         source.table.undo_log.complete()
-        self._own = source._own
+        self._intern = source._intern
         self._sampler.order = source._sampler.order.copy()
         for resource in RESOURCES:
             for obj in source.objects.all(resource):
@@ -182,5 +185,5 @@ class Contents:
             self.cache.add(pod)
 
     def _parsed_again(self, pod: PodInfo) -> PodInfo:
-        """Parsed specs hold column numbers of their node table, so engines cannot share them."""
+        """Parse another engine's Pod for this engine. Parsed specs contain column numbers of a node table, so they cannot be shared."""
         return PodInfo(pod.obj, self.memo.facts(pod.facts.spec))

@@ -1,11 +1,12 @@
-"""The scheduler as a library: nodes and Pods in, decisions out; no cluster needed, no time passes.
+"""The scheduler as a library: add nodes and Pods, and get scheduling decisions. It needs no cluster, and no time passes.
 
     engine = SchedulingEngine()
     engine.add_node(node); engine.add_pod(bound_pod)
-    decision = engine.schedule(pod)          # decides and assumes
+    decision = engine.schedule(pod)          # chooses a node and assumes the Pod on it
     decision.node_name, decision.message, decision.unschedulable_plugins
 
-The shell (scheduler.py) drives the same engine from a cluster. Decisions are read-only views: explanations cost only who asks.
+In a cluster, ``Scheduler`` (scheduler.py) drives the same engine. Explanations are computed only on request. A *run* is a sequence of
+consecutive Pods that no plugin can tell apart, which the engine schedules as a batch.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -22,7 +23,7 @@ from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.config.profile import SEEDED
 from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
-from kubesim.scheduler.contents import Contents
+from kubesim.scheduler.contents import EngineState
 from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rejection
 from kubesim.scheduler.framework.diagnosis import FITS
 from kubesim.scheduler.framework.extender import named_plugin, no_transport
@@ -39,7 +40,7 @@ from kubesim.scheduler.runtime.decision import (
     UNSCHEDULABLE,
     WAITING,
     ScheduleResult,
-    refused,
+    refusal_result,
     unschedulable,
 )
 from kubesim.scheduler.runtime.explanation import Explanation
@@ -53,7 +54,7 @@ from kubesim.types import Object
 CHECKED_PODS_MAX = 16
 
 
-class SchedulingEngine(Contents):
+class SchedulingEngine(EngineState):
     """The scheduler without a cluster: add nodes, then schedule Pods. It has no queue, apiserver or clock.
 
     Args:
@@ -88,25 +89,27 @@ class SchedulingEngine(Contents):
     ) -> None:
         if config is not None and scheduler_config is not None:
             raise TypeError("the configuration is given twice; pass it by position or as scheduler_config")
-        plugins, transport = (*scheduler_plugins, *plugins), extender_transport or door
+        plugins = (*scheduler_plugins, *plugins)
+        transport = extender_transport or door
         self.config = configure_scheduler(scheduler_config if config is None else config, plugins, tie_break)
         self.warnings = scheduler_warnings(self.config, plugins, transport)
         if seed and (stream or self.config.tie_break != SEEDED):
             self.warnings.append(Problem("seed", f"has no effect beside {'stream' if stream else 'tie_break=first'}"))
-        for problem in self.warnings if copies_input else ():  # a cluster reports its own
-            warn(str(problem), stacklevel=2)
+        if copies_input:  # a cluster passes False, and reports the warnings itself
+            for problem in self.warnings:
+                warn(str(problem), stacklevel=2)
         self._plugins, self._transport = plugins, transport
         percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
         super().__init__(copies_input, samples_nodes=any(percentage != ALL for percentage in percentages.values()))
-        self.rooms = Rooms(self.table, self.nominator)
+        self.rooms = Rooms(self.table, self.nominator)  # the resources available on each node, by Pod priority
         self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
-        self._below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
-        shared = (self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._below)
+        self._random_below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
+        shared = (self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._random_below)
         handle = Handle(*shared, gangs=self.gangs, waiting=self.waiting, rooms=self.rooms)
-        own = {plugin.name: plugin for plugin in plugins}
+        custom_plugins = {plugin.name: plugin for plugin in plugins}
         extenders = [named_plugin(number, found)(found, transport, handle) for number, found in enumerate(self.config.extenders)]
         for profile in self.config.profiles:
-            self.frameworks[profile.scheduler_name] = Framework(profile, handle, own, extenders)
+            self.frameworks[profile.scheduler_name] = Framework(profile, handle, custom_plugins, extenders)
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(self.cache, self.nominator, hooks)
         self.table.logs_every_update = bool(plugins)
@@ -137,7 +140,7 @@ class SchedulingEngine(Contents):
         )
         other._fill_from(self)
         other.warnings = list(self.warnings)
-        other._set_draws(*self._draws())
+        other._set_random_state(*self._random_state())
         return other
 
     def __copy__(self) -> "SchedulingEngine":
@@ -148,12 +151,12 @@ class SchedulingEngine(Contents):
 
     def save_draws(self) -> None:
         """Record the state of the tie-break and of node sampling in the undo log."""
-        self.table.undo_log.record(self._set_draws, *self._draws())
+        self.table.undo_log.record(self._set_random_state, *self._random_state())
 
-    def _draws(self) -> tuple[bytes, int]:
+    def _random_state(self) -> tuple[bytes, int]:
         return self._stream.position if self._stream else b"", self._sampler.next_start
 
-    def _set_draws(self, position: bytes, next_start: int) -> None:
+    def _set_random_state(self, position: bytes, next_start: int) -> None:
         if self._stream:
             self._stream.position = position
         self._sampler.next_start = next_start
@@ -168,13 +171,13 @@ class SchedulingEngine(Contents):
         info = self.parse(pod)
         if node_name:
             self.node(node_name)
-        self._admit([info])
+        self._register_pending([info])
         decision = self._schedule(info, node_name)
         if self.open_trials and decision.node_name:
             self.recorder.after_reserve(info)
         return decision
 
-    def _admit(self, infos: list[PodInfo]) -> None:
+    def _register_pending(self, infos: list[PodInfo]) -> None:
         for info in infos:
             if self.open_trials:
                 self.recorder.save_pod(info)
@@ -192,7 +195,7 @@ class SchedulingEngine(Contents):
             return decision
         refusal = self.reserve(info, decision.node_name)
         if refusal is not None:
-            return refused(info, *refusal)
+            return refusal_result(info, *refusal)
         return self._permit(framework, decision) if framework.permit and framework.acts_after(info) else decision
 
     def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
@@ -200,13 +203,13 @@ class SchedulingEngine(Contents):
         return self.assumptions.assume(info, node_name)
 
     def _permit(self, framework: Framework, decision: ScheduleResult) -> ScheduleResult:
-        """Run Permit for a reserved Pod. One that must wait keeps its place, and joins ``self.waiting``."""
+        """Run Permit for a reserved Pod. A Pod that must wait stays assumed on its node, and joins ``self.waiting``."""
         info = decision.pod
         outcome = framework.run_permit(info, info.row, 0)
         if isinstance(outcome, tuple):
             framework.run_unreserve(info, info.row)
             self.cache.forget(info)
-            return refused(info, *outcome)
+            return refusal_result(info, *outcome)
         if outcome:
             decision.result = WAITING
             self.waiting.add(WaitingPod(info, info.row, outcome))
@@ -216,16 +219,17 @@ class SchedulingEngine(Contents):
     def schedule_all(self, pods: Iterable[Object]) -> list[ScheduleResult]:
         """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
         infos = [self.parse(pod) for pod in pods]
-        self._admit(infos)
+        self._register_pending(infos)
         decisions: list[ScheduleResult] = []
         while (start := len(decisions)) < len(infos):
             if start + 1 < len(infos) and infos[start].facts is infos[start + 1].facts:
                 decisions += self._schedule_run(self.run_of(infos, start))
             else:
                 decisions.append(self._schedule(infos[start]))
-        for decision in decisions if self.open_trials else ():
-            if decision.node_name:
-                self.recorder.after_reserve(decision.pod)
+        if self.open_trials:
+            for decision in decisions:
+                if decision.node_name:
+                    self.recorder.after_reserve(decision.pod)
         return decisions
 
     def _schedule_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
@@ -236,35 +240,38 @@ class SchedulingEngine(Contents):
         while len(decisions) < len(run):
             decision = self._schedule(run[len(decisions)])
             decisions.append(decision)
-            if decision.diagnosis is not None and self._is_shared(decision, run):
+            if decision.diagnosis is not None and self._is_shared_rejection(decision, run):
                 decisions += map(decision.of, run[len(decisions) :])
         return decisions
 
     def decide_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
-        """Decide about the first Pods of a run (``run_of``), at least one. Either all of them are assumed already, or it is for the
-        caller to assume the one that has a node."""
+        """Return the decisions for one or more leading Pods of a run (``run_of``).
+
+        If ``place_run`` placed them, they are already assumed. Otherwise the caller must assume the Pod that got a node, if there is one.
+        """
         count = self.place_run(run)
         return [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[:count]] if count else self.decide_first(run)
 
     def decide_first(self, run: list[PodInfo], *, brief: bool = False) -> list[ScheduleResult]:
-        """Decide about the first Pod of a run, and about all where they share its rejection."""
+        """Return the decision for the first Pod of a run, plus copies for the other Pods if the same rejection applies to them."""
         decision = self.decide(run[0], brief=brief)
-        if not decision.node_name and len(run) > 1 and self._is_shared(decision, run):
+        if not decision.node_name and len(run) > 1 and self._is_shared_rejection(decision, run):
             return [decision, *(decision.of(info) for info in run[1:])]
         return [decision]
 
-    def _is_shared(self, decision: ScheduleResult, run: list[PodInfo]) -> bool:
-        """Whether all Pods of the run get this rejection: nothing changes by it."""
+    def _is_shared_rejection(self, decision: ScheduleResult, run: list[PodInfo]) -> bool:
+        """Return whether this rejection applies to the rest of the run too, because it changes no state."""
         outcome = decision.post_filter
         if outcome is not None and outcome.node_name:
             return False
         framework = self.frameworks[decision.pod.facts.scheduler_name]
-        if framework.custom and not all(map(self.alike(decision.pod), run[run.index(decision.pod) + 1 :])):  # signatures may have grown
+        # A custom plugin may have read more Pod fields during this attempt, which can make the Pods of the run differ.
+        if framework.custom and not all(map(self.alike(decision.pod), run[run.index(decision.pod) + 1 :])):
             return False
         return framework.signature(decision.pod) is not None and all(plugin.post_filter_is_shared for plugin in framework.post_filter)
 
     def run_of(self, infos: Sequence[PodInfo], start: int) -> list[PodInfo]:
-        """The Pods from ``start`` on that nothing in a cycle can tell apart: one template, labels, namespace and owner. O(their number)."""
+        """Return the run that begins at ``start``: the Pods with the same template, labels, namespace and owner. O(its length)."""
         first = infos[start]
         run = [first]
         if first.facts.scheduler_name in self.frameworks:
@@ -272,16 +279,16 @@ class SchedulingEngine(Contents):
         return run
 
     def alike(self, first: PodInfo) -> Callable[[PodInfo], bool]:
-        """The question whether a Pod may follow the first one in a run."""
+        """Return a predicate that tests whether a Pod can be in the same run as ``first``."""
         framework = self.frameworks.get(first.facts.scheduler_name)
         custom = framework.custom if framework else []
         return partial(is_alike, custom, self.nominator, first) if custom or self.nominator else first.is_like
 
     def place_run(self, run: list[PodInfo]) -> int:
-        """Find nodes for the first Pods of a run (``run_of``) and assume them, one after the other in compiled code; for how many.
+        """Choose nodes for the leading Pods of a run (``run_of``) and assume them, in one compiled loop. Return how many were placed.
 
-        Nothing acts on these before their bind. Stops where a Pod fits nowhere. None are placed where that changes more than amounts and
-        counts, with custom plugins, or if the run is one Pod: ``decide`` does it then.
+        The loop stops at the first Pod that fits nowhere. It places none, and the caller must use ``decide``, if the run is one Pod, any
+        Pod is nominated, the profile has custom plugins, or the Pods have host ports or storage or need Reserve, Permit or PreBind.
         """
         facts = run[0].facts
         framework = self.frameworks[facts.scheduler_name]
@@ -290,7 +297,10 @@ class SchedulingEngine(Contents):
         return self.placers[facts.scheduler_name].place(run, self.assumptions.assume_at)
 
     def decide(self, info: PodInfo, *, brief: bool = False) -> ScheduleResult:
-        """Decide without changing anything; the Pod's profile must exist. With ``brief``, a rejection may lack its diagnosis."""
+        """Return the decision for a Pod without assuming it or evicting any victim. The Pod's profile must exist.
+
+        With ``brief``, a rejection may lack its per-node diagnosis.
+        """
         placer, node_name = self.placers[info.facts.scheduler_name], info.nominated_node
         if node_name and placer.fits(info, node_name):
             decision = ScheduleResult(info, SCHEDULED, node_name)
@@ -300,7 +310,7 @@ class SchedulingEngine(Contents):
             row = placer.choose(info)
         except CycleError as error:
             decision = ScheduleResult(info, FAILED, message=str(error))
-            decision.awaits = error.plugins
+            decision.awaited_plugins = error.plugins
             return decision
         if row >= 0:
             return ScheduleResult(info, SCHEDULED, self.table.names[row] or "")
@@ -320,7 +330,7 @@ class SchedulingEngine(Contents):
     # ---- explanations --------------------------------------------------------------------------------------------------------
 
     def state(self, pod: Object) -> SignatureState:
-        """The reasons and scores of a Pod as of now."""
+        """Return the Pod's current cycle state, which gives each node's rejection and scores. Nominated Pods are counted."""
         info = self.parse(pod)
         state = self._state(info)
         return state.with_diagnosis(self._nominations.diagnosis(state, info))
@@ -335,11 +345,11 @@ class SchedulingEngine(Contents):
         known = self.cache.get(info.uid)
         if known is None or self.table.find(known.node_name) < 0:
             return Explanation(info, self.state(pod), "")
-        anew = self.memo.info(_unbound(info.obj))
+        unbound_info = self.memo.info(_unbound(info.obj))
         with self.table.trial(known.row):
             self.table.remove_pod(known)
-            state = SignatureState(self._framework(anew), anew, is_plain=True)
-            return Explanation(anew, state, known.node_name)
+            state = SignatureState(self._framework(unbound_info), unbound_info, bypasses_caches=True)
+            return Explanation(unbound_info, state, known.node_name)
 
     def _framework(self, info: PodInfo) -> Framework:
         framework = self.frameworks.get(info.facts.scheduler_name)
@@ -351,7 +361,10 @@ class SchedulingEngine(Contents):
         return self._states.of(self._framework(info), info)
 
     def check(self) -> None:
-        """Verify the table and all caches against plain rebuilds, and the compiled cycle of the last Pods. Raises AssertionError."""
+        """Verify the node table and all caches against uncached rebuilds. Raises AssertionError.
+
+        For the most recent Pods, also compare the compiled cycle with the numpy plugins.
+        """
         self.table.check()
         self.cache.check()
         self._states.check()

@@ -1,4 +1,4 @@
-"""kube-scheduler in a cluster: informers feed the ``SchedulingLoop``, whose outcomes become requests, Events and conditions.
+"""kube-scheduler in a cluster: informers feed the ``SchedulingLoop``, whose outcomes become API requests, Events and Pod conditions.
 
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """
@@ -23,7 +23,7 @@ from kubesim.scheduler.state.objects import SIGNATURE_RESOURCES, key_of
 from kubesim.scheduler.state.pod_facts import PodInfo, is_terminal
 from kubesim.types import Object
 
-# What plugins look at beside nodes and Pods, by the apiserver's name.
+# The resources other than nodes and Pods that plugins read: the apiserver's name -> the short name that the engine uses.
 WATCHED = {
     "namespaces": "namespaces",
     "services": "services",
@@ -42,10 +42,10 @@ WATCHED = {
     "resourceclaims.resource.k8s.io": "resourceclaims",
     "poddisruptionbudgets.policy": "poddisruptionbudgets",
 }
-# The parts of a bound Pod that decisions about others depend on; a new status, by far the most changes, is none.
-JUDGED = ("spec", "metadata.labels", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
-POD_JUDGED = FIRST_SIGNAL
-WATCHED_FOR = {"GangScheduling": {"podgroups.scheduling.k8s.io": "podgroups"}}  # only where a profile has the plugin
+# The fields of a bound Pod that affect the scheduling of other Pods. Most updates change only other status fields, and are skipped.
+RELEVANT_POD_FIELDS = ("spec", "metadata.labels", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
+RELEVANT_POD_CHANGE = FIRST_SIGNAL  # the informer flag on which ``_on_pod`` is called
+WATCHED_BY_PLUGIN = {"GangScheduling": {"podgroups.scheduling.k8s.io": "podgroups"}}  # only where a profile has the plugin
 
 
 class Scheduler(SchedulingLoop):
@@ -66,23 +66,24 @@ class Scheduler(SchedulingLoop):
         extender_transport: Transport | None = None,
     ) -> None:
         plugins = tuple(plugins)
-        self._has_own_plugins = bool(plugins)
+        self._has_custom_plugins = bool(plugins)
         publisher = ApiPublisher(kernel, link)
         super().__init__(kernel, link, publisher, config, plugins=plugins, transport=extender_transport or door, name=name)
         self.link: Link = link
         self._factory = InformerFactory(link)
-        self._watched = reduce(or_, [found for plugin, found in WATCHED_FOR.items() if self.config.enables(plugin)], WATCHED)
+        self._watched = reduce(or_, [found for plugin, found in WATCHED_BY_PLUGIN.items() if self.config.enables(plugin)], WATCHED)
         self._pods = self._factory.informer("pods")
-        self._resizing: dict[str, Object] = {}  # by uid, the spec that counts for a Pod whose status reports other requests
+        self._resizing: dict[str, Object] = {}  # by uid: the spec with the effective requests of a Pod that is being resized
         publisher.recorders = {scheduler_name: SeriesRecorder(link, scheduler_name) for scheduler_name in self.engine.frameworks}
 
     def start(self) -> None:
         """List and watch; scheduling begins when everything is listed."""
         self._factory.informer("nodes").add_handler(self.node_changed)
-        judged = reduce(or_, map(self._pods.part, JUDGED), ADDED | GONE)
+        relevant = reduce(or_, map(self._pods.part, RELEVANT_POD_FIELDS), ADDED | GONE)
         cache, started = self.engine.cache, self._pods.part("status.startTime")
-        keeper = Keeper(self._pods, cache.pods, cache.assumed, judged, POD_JUDGED, started, self.engine.table.start_log)
-        self._pods.add_keyed_handler(keeper.on_change)
+        # This compiled handler updates cached Pods itself, and raises RELEVANT_POD_CHANGE for the changes that need ``_on_pod``.
+        cache_updater = Keeper(self._pods, cache.pods, cache.assumed, relevant, RELEVANT_POD_CHANGE, started, self.engine.table.start_log)
+        self._pods.add_keyed_handler(cache_updater.on_change)
         self._pods.add_handler(self._on_pod)
         self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)
         self._factory.when_needed(self._watched, self._watch_objects)
@@ -90,37 +91,40 @@ class Scheduler(SchedulingLoop):
         self._factory.when_synced(self.begin)
 
     def _watch_objects(self, informer: Informer) -> None:
-        known_as = self._watched[informer.resource]
-        handler = partial(self._on_object, known_as)
-        if known_as in SIGNATURE_RESOURCES and not self._has_own_plugins:  # a user's plugin may look at a status
+        short_name = self._watched[informer.resource]
+        handler = partial(self._on_object, short_name)
+        if short_name in SIGNATURE_RESOURCES and not self._has_custom_plugins:  # a custom plugin may read the status too
             handler = looks_at("metadata.labels", "spec")(handler)
         informer.add_handler(handler)
 
-    # ---- what the informers show ---------------------------------------------------------------------------------------------
+    # ---- informer handlers ---------------------------------------------------------------------------------------------------
 
     def _on_object(self, resource: str, old: Object | None, new: Object | None) -> None:
         if new is not None:
             self.engine.set_object(resource, new)
         elif old is not None:
             self.engine.remove_object(resource, old)
-        action = "Add" if old is None else "Update" if new is not None else "Delete"
+        if old is None:
+            action = "Add"
+        else:
+            action = "Delete" if new is None else "Update"
         self.happened(ClusterEvent(resource, action), old, new)
         if resource == "podgroups" and old is not None:
             self.queue.activate(self.engine.gangs.members(old["metadata"]["namespace"], old["metadata"]["name"]))
-        self.bindings.poke(resource, key_of(resource, new or old or {}))
+        self.bindings.on_object_changed(resource, key_of(resource, new or old or {}))
 
-    @told_by(POD_JUDGED)
+    @told_by(RELEVANT_POD_CHANGE)
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
-        """Sort a change by where the Pod was and is: bound (and not ended), ours to schedule, or neither."""
-        if new is not None and _takes_room(new):
-            if old is not None and _takes_room(old):
+        """Dispatch a Pod change by whether the Pod occupied a node before it, and whether it does after it."""
+        if new is not None and _occupies_node(new):
+            if old is not None and _occupies_node(old):
                 self._update_bound(old, new)
             else:
                 self._add_bound(new)
-        elif old is not None and _takes_room(old):
+        elif old is not None and _occupies_node(old):
             self._remove_bound(old)
         elif old is not None or new is not None:
-            self._on_waiting(old, new)
+            self._on_pending_pod(old, new)
 
     def _add_bound(self, pod: Object) -> None:
         engine, uid = self.engine, pod["metadata"]["uid"]
@@ -142,7 +146,7 @@ class Scheduler(SchedulingLoop):
         return PodInfo(pod, self.engine.memo.facts(spec))
 
     def _on_resizing_pod(self, old: Object | None, new: Object | None) -> None:
-        """The end of a resize shows in the status alone."""
+        """Update a Pod that is being resized. The end of a resize changes only the status, for which ``_on_pod`` is not called."""
         if old is not None and new is not None and new["metadata"]["uid"] in self._resizing:
             self._update_bound(new, new)
 
@@ -160,12 +164,12 @@ class Scheduler(SchedulingLoop):
     def _remove_bound(self, pod: Object) -> None:
         self._resizing.pop(pod["metadata"]["uid"], None)
         if "schedulingGroup" in pod["spec"]:
-            self.engine.gangs.lost(self.engine.memo.info(pod))
+            self.engine.gangs.remove_member(self.engine.memo.info(pod))
         self.engine.cache.remove(pod["metadata"]["uid"])
         self.happened(ASSIGNED_POD_DELETE, pod, None)
 
-    def _on_waiting(self, old: Object | None, new: Object | None) -> None:
-        """A Pod without a node was added, updated or deleted."""
+    def _on_pending_pod(self, old: Object | None, new: Object | None) -> None:
+        """Handle the creation, update or deletion of a Pod that occupies no node."""
         if new is None or is_terminal(new):
             if old is None:  # it had ended before this scheduler started
                 return
@@ -185,6 +189,6 @@ class Scheduler(SchedulingLoop):
         self.wakeup.set()
 
 
-def _takes_room(pod: Object) -> bool:
+def _occupies_node(pod: Object) -> bool:
     """Whether a Pod has a node and has not ended."""
     return bool(pod["spec"].get("nodeName")) and not is_terminal(pod)

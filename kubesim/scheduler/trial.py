@@ -39,6 +39,7 @@ class Trial:
     """
 
     def __init__(self, engine: "SchedulingEngine", *, restores_draws: bool = True) -> None:
+        # With ``restores_draws``, the undo also restores the random stream that breaks ties, and the position of node sampling.
         self._engine = engine
         self._log = engine.table.undo_log
         self._restores_draws = restores_draws
@@ -106,8 +107,8 @@ class Trial:
         self._check_innermost()
         self._engine.node(node_name)
         self._engine.remove_pod(pod)
-        is_there = pod["spec"].get("nodeName") == node_name
-        self._engine.add_pod(pod if is_there else with_field(as_pending(pod), ("spec", "nodeName"), node_name))
+        is_bound_there = pod["spec"].get("nodeName") == node_name
+        self._engine.add_pod(pod if is_bound_there else with_field(as_pending(pod), ("spec", "nodeName"), node_name))
 
     def remove_pod(self, pod: Object) -> None:
         """Take a Pod off its node. Raises KeyError if it is on none."""
@@ -118,7 +119,8 @@ class Trial:
         self._engine.remove_pod(pod)
 
     def place(self, pod: Object, first_fit: Iterable[str] | None = None) -> ScheduleResult:
-        """Schedule a Pod. One that is on a node moves, as its replacement would; if it fits nowhere, it stays. Nothing is preempted.
+        """Schedule a Pod, without preemption. A Pod that is already on a node is moved as its replacement would be, or stays if it fits
+        nowhere.
 
         Args:
             pod: The Pod. Its ``spec.nodeName`` is ignored.
@@ -155,7 +157,7 @@ class Trial:
             self._engine.recorder.after_reserve(pod)
         return refusal
 
-    # ---- questions -----------------------------------------------------------------------------------------------------------
+    # ---- queries -------------------------------------------------------------------------------------------------------------
 
     def feasible(self, pod: Object) -> list[str]:
         """Return the names of the nodes that pass all filters. A Pod that is on a node does not count against itself.

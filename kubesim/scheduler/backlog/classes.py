@@ -1,8 +1,10 @@
-"""Classes of waiting Pods: Pods that differ at most in their requests share one mask of the nodes that could take them.
+"""Group unschedulable Pods into classes for the backlog screen (screen.py), which skips retries that are certain to fail.
 
-A mask may leave open a row that the filters would reject, never the reverse. A row that opens is marked as changed.
+The Pods of a class differ at most in their resource requests, so they share one mask of the nodes that could take them. A node is *open* if
+the mask includes it. A mask may include a node that the filters would reject, but never excludes one that they would accept. A node that
+becomes open is marked as changed, so that the waiting Pods are checked against it again.
 
-Dimension key: C classes, N rows of the node table.
+A row is a node's index in the node table. Array suffixes: C classes, N rows.
 """
 
 from collections.abc import Hashable
@@ -13,9 +15,9 @@ import numpy as np
 from kubesim._core.scheduler.backlog import RETRY, Backlog
 from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.scheduler.backlog.topology import Topology
+from kubesim.scheduler.backlog.topology import TopologyFilter
 from kubesim.scheduler.framework.contract import Plugin, Scope
-from kubesim.scheduler.runtime.profile_filters import Filters, passes
+from kubesim.scheduler.runtime.profile_filters import ProfileFilters, passes
 from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -27,72 +29,73 @@ IDLE_CLASSES_MAX = 16
 
 @dataclass(slots=True, eq=False)
 class PodClass:
-    """One class; ``pod`` is any of its Pods. ``local`` filters are no part of the mask: they are asked when a Pod's requests fit."""
+    """The properties that the Pods of one class share."""
 
-    pod: PodInfo
-    filters: Filters
-    preempts: bool
-    local: tuple[Plugin, ...]
-    topology: Topology | None = None
-    key: Hashable = None
-    number: int = RETRY
+    pod: PodInfo  # any one of its Pods
+    filters: ProfileFilters
+    preempts: bool  # whether its Pods may preempt others
+    local: tuple[Plugin, ...]  # filters that are not in the mask; they are called for the nodes where a Pod's requests fit
+    topology: TopologyFilter | None = None  # its constraints on other Pods, if the mask includes them
+    key: Hashable = None  # equal for equal classes
+    number: int = RETRY  # its index in the ``_C`` arrays; RETRY is the class of the Pods that are always retried
     computed_at: int = -1  # the clock of ``RowChanges`` when the mask was made
 
 
 class PodClasses:
-    """The classes that have Pods, by number. They keep the backlog's columns per class, which are current after ``refresh``."""
+    """The classes in use, by number. It maintains the per-class arrays of the compiled ``Backlog``; call ``refresh`` to update them."""
 
     def __init__(self, table: NodeTable, backlog: Backlog) -> None:
         self._table, self._backlog, self._changes = table, backlog, backlog.changes
         self.by_number: dict[int, PodClass] = {}
         self.masks_C = backlog.masks_C
         self._by_key: dict[Hashable, PodClass] = {}
-        self._free: list[int] = []
+        self._free_numbers: list[int] = []
         self._stale: dict[PodClass, None] = backlog.stale
-        self._selecting: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()
-        self._repelled: dict[AffinityTerm, dict[PodClass, None]] = {}
+        self._classes_by_selector: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()
+        self._classes_by_anti_affinity: dict[AffinityTerm, dict[PodClass, None]] = {}
         self._nodes_version = (-1, -1)
-        self._nodes: list[Object | None] = []  # at that version
+        self._nodes: list[Object | None] = []  # the Node objects at ``_nodes_version``
 
-    def join(self, wanted: PodClass) -> PodClass:
-        """Return the class that equals ``wanted``, which becomes that class if there is none."""
-        signatures = [(plugin, plugin.signature(wanted.pod)) for plugin in (*wanted.filters.static, *wanted.local)]
-        wanted.key = (wanted.filters, wanted.preempts, wanted.topology and wanted.topology.key, *signatures)
-        found = self._by_key.setdefault(wanted.key, wanted)
-        if found is wanted:
-            self._register(found)
-        if found is wanted or found.topology is not None:
-            self._stale[found] = None
-        return found
+    def join(self, proposed: PodClass) -> PodClass:
+        """Return the existing class that equals ``proposed``, or register ``proposed`` as a new class and return it."""
+        signatures = [(plugin, plugin.signature(proposed.pod)) for plugin in (*proposed.filters.static, *proposed.local)]
+        proposed.key = (proposed.filters, proposed.preempts, proposed.topology and proposed.topology.key, *signatures)
+        pod_class = self._by_key.setdefault(proposed.key, proposed)
+        if pod_class is proposed:
+            self._register(pod_class)
+        if pod_class is proposed or pod_class.topology is not None:
+            self._stale[pod_class] = None
+        return pod_class
 
     def _register(self, new: PodClass) -> None:
-        if not self._free:
-            self._free.append(len(self.masks_C))
+        if not self._free_numbers:
+            self._free_numbers.append(len(self.masks_C))
             self.masks_C.append(None)
             for column_C in (self._backlog.counts_C, self._backlog.plane_C, self._backlog.is_local_C):
                 column_C.append(0)
-        new.number = self._free.pop()
+        new.number = self._free_numbers.pop()
         self.by_number[new.number] = new
+        # Pods that may preempt are compared with the resources that preemption would free, and others with the free resources.
         self._backlog.plane_C[new.number] = AFTER_PREEMPTION if new.preempts else FREE
         self._backlog.is_local_C[new.number] = bool(new.local)
         if new.topology is not None:
             for index, selector in enumerate(new.topology.selectors):
-                self._selecting.set((new, index), selector, None)
-            for term in new.topology.repelling:
-                self._repelled.setdefault(term, {})[new] = None
-        self._backlog.follows_pods = bool(self._selecting.selectors or self._repelled)
+                self._classes_by_selector.set((new, index), selector, None)
+            for term in new.topology.existing_anti_affinity:
+                self._classes_by_anti_affinity.setdefault(term, {})[new] = None
+        self._backlog.follows_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
 
     def drop(self, number: int) -> None:
-        """The last Pod of a class has left. A few cheap classes are kept for the next one."""
-        found = self.by_number[number]
-        if found.topology is not None or self.masks_C[number] is None or len(self.by_number) > IDLE_CLASSES_MAX:
-            self.dissolve(found)
+        """Handle a class that has lost its last Pod. A few classes that are cheap to maintain are kept for later Pods."""
+        pod_class = self.by_number[number]
+        if pod_class.topology is not None or self.masks_C[number] is None or len(self.by_number) > IDLE_CLASSES_MAX:
+            self.dissolve(pod_class)
 
     def dissolve(self, old: PodClass) -> None:
-        """Let all Pods of a class pass the screen. Those that fail again join a new class."""
+        """Discard the mask of a class, so that all its Pods are retried. Those that fail again join a new class."""
         if not self._backlog.counts_C[old.number]:
             del self.by_number[old.number]
-            self._free.append(old.number)
+            self._free_numbers.append(old.number)
         if self._by_key.get(old.key) is not old:
             return
         del self._by_key[old.key]
@@ -101,75 +104,84 @@ class PodClasses:
         self._backlog.shortcuts.clear()
         if old.topology is not None:
             for index in range(len(old.topology.selectors)):
-                self._selecting.remove((old, index))
-            for term in old.topology.repelling:
-                del self._repelled[term][old]
-                if not self._repelled[term]:
-                    del self._repelled[term]
-        self._backlog.follows_pods = bool(self._selecting.selectors or self._repelled)
+                self._classes_by_selector.remove((old, index))
+            for term in old.topology.existing_anti_affinity:
+                del self._classes_by_anti_affinity[term][old]
+                if not self._classes_by_anti_affinity[term]:
+                    del self._classes_by_anti_affinity[term]
+        self._backlog.follows_pods = bool(self._classes_by_selector.selectors or self._classes_by_anti_affinity)
 
     def pod_changed(self, pod: PodInfo) -> None:
-        """A Pod came to a node, left it or changed there: the masks that count it are stale."""
-        for found, _ in self._selecting.selecting(pod.namespace, pod.labels):
-            self._stale[found] = None
+        """Mark as stale the masks that depend on a Pod which was added to a node, removed from it or updated."""
+        for pod_class, _ in self._classes_by_selector.selecting(pod.namespace, pod.labels):
+            self._stale[pod_class] = None
         for term in pod.facts.terms(pod.namespace):
-            self._stale.update(self._repelled.get(term, ()))
+            self._stale.update(self._classes_by_anti_affinity.get(term, ()))
 
     def refresh(self) -> bool:
-        """Recompute the stale masks, also those that a changed node may widen; whether a Pod may pass now that did not before."""
+        """Recompute the masks that are stale, or that a node change may widen. Return whether any Pod may have become worth a retry."""
         self._changes.follow()
         version = (self._table.node_log.end, self._table.row_count)
         if version != self._nodes_version:
             self._nodes_version = version
             if not self._backlog.follows_pods:
                 self._nodes = []
-            closes = self._backlog.follows_pods and self._have_only_closed()
-            self._stale.update({each: None for each in self._by_key.values() if not (closes and _ignores_taints(each))})
+            only_stricter = self._backlog.follows_pods and self._nodes_only_got_stricter()
+            self._stale.update({each: None for each in self._by_key.values() if not (only_stricter and _ignores_taints(each))})
         has_opened = False
-        verdicts: dict[Hashable, Bools] = {}
+        filter_cache: dict[Hashable, Bools] = {}
         while self._stale:
-            found, _ = self._stale.popitem()
-            if found.computed_at != self._changes.clock:
-                has_opened |= self._recompute(found, verdicts)
-                found.computed_at = self._changes.clock
+            pod_class, _ = self._stale.popitem()
+            if pod_class.computed_at != self._changes.clock:
+                has_opened |= self._recompute(pod_class, filter_cache)
+                pod_class.computed_at = self._changes.clock
         return has_opened
 
-    def _have_only_closed(self) -> bool:
-        """A mask that is too wide costs an attempt at most, and the loss of a zone taints its nodes one by one."""
-        before, self._nodes = self._nodes, list(self._table.nodes)
-        return len(before) == len(self._nodes) and all(old is new or _only_closes(old, new) for old, new in zip(before, self._nodes))
+    def _nodes_only_got_stricter(self) -> bool:
+        """Return whether no node was added, removed or relabelled, or lost a taint or cordon, since the last call.
 
-    def _recompute(self, found: PodClass, verdicts: dict[Hashable, Bools]) -> bool:
-        table, before = self._table, self.masks_C[found.number]
-        open_N = found.filters.verdicts.of(found.pod).open_N[: table.row_count]
-        if found.topology is None:
-            # The first matching node makes the reported reason wrong, so these Pods get an attempt even if that node is full.
+        The costly topology masks are then kept, since a mask that is too wide only causes a needless attempt. This matters when a zone
+        fails, because its nodes are tainted one by one.
+        """
+        before, self._nodes = self._nodes, list(self._table.nodes)
+        if len(before) != len(self._nodes):
+            return False
+        return all(old is new or _is_at_least_as_strict(old, new) for old, new in zip(before, self._nodes))
+
+    def _recompute(self, pod_class: PodClass, filter_cache: dict[Hashable, Bools]) -> bool:
+        """Recompute one mask. Return whether it gained a node, or the class was dissolved."""
+        table, before = self._table, self.masks_C[pod_class.number]
+        open_N = pod_class.filters.verdicts.of(pod_class.pod).open_N[: table.row_count]
+        if pod_class.topology is None:
+            # When an empty mask gains a node, the Pods' failure message becomes wrong. They are retried even if that node is full.
             is_outdated = before is not None and 1 not in before and bool(open_N.any())
-        elif not (is_outdated := not found.topology.is_current()):
-            open_N = open_N & found.topology.open_rows(self._changes, verdicts)
+        else:
+            is_outdated = not pod_class.topology.is_current()
+            if not is_outdated:
+                open_N = open_N & pod_class.topology.open_rows(self._changes, filter_cache)
         if is_outdated:
-            self.dissolve(found)
+            self.dissolve(pod_class)
             return True
-        self.masks_C[found.number] = open_N.tobytes()
+        self.masks_C[pod_class.number] = open_N.tobytes()
         opened = () if before is None else np.flatnonzero(open_N & ~grown(np.frombuffer(before, bool), len(open_N)))
         if len(opened):
             self._changes.mark(opened)
         return len(opened) > 0
 
-    def narrowed(self, found: PodClass, mask: bytes, rows: Ints, priority: int) -> bytes:
-        """The mask without those of ``rows`` that a local filter rejects, unless evicting Pods below ``priority`` could change that."""
+    def narrowed(self, pod_class: PodClass, mask: bytes, rows: Ints, priority: int) -> bytes:
+        """Return the mask without the ``rows`` that a ``local`` filter rejects, unless evicting Pods below ``priority`` may help there."""
         table, open_N = self._table, np.frombuffer(mask, bool).copy()
-        may_evict = found.preempts and table.has_pods_below(priority)
-        for plugin in found.local:
+        may_evict = pod_class.preempts and table.has_pods_below(priority)
+        for plugin in pod_class.local:
             rows = rows[open_N[rows]]
-            closed = rows[~passes((plugin,), found.pod, rows)]
+            closed = rows[~passes((plugin,), pod_class.pod, rows)]
             if may_evict and plugin.filter_scope is Scope.ROW:
                 closed = closed[[all(pod.facts.priority >= priority for pod in table.pods[row].values()) for row in closed.tolist()]]
             open_N[closed] = False
         return open_N.tobytes()
 
 
-def _only_closes(old: Object | None, new: Object | None) -> bool:
+def _is_at_least_as_strict(old: Object | None, new: Object | None) -> bool:
     """Whether a node has the same labels, and has lost no taint or cordon."""
     if old is None or new is None or any(old["metadata"].get(key) != new["metadata"].get(key) for key in ("name", "labels")):
         return False
@@ -178,7 +190,7 @@ def _only_closes(old: Object | None, new: Object | None) -> bool:
     return keeps_taints and bool(after.get("unschedulable") or not before.get("unschedulable"))
 
 
-def _ignores_taints(found: PodClass) -> bool:
+def _ignores_taints(pod_class: PodClass) -> bool:
     """Whether a class has topology constraints, and a tainted node still counts in them."""
-    constraints = found.pod.facts.spec.get("topologySpreadConstraints") or ()
-    return found.topology is not None and all(each.get("nodeTaintsPolicy") != "Honor" for each in constraints)
+    constraints = pod_class.pod.facts.spec.get("topologySpreadConstraints") or ()
+    return pod_class.topology is not None and all(each.get("nodeTaintsPolicy") != "Honor" for each in constraints)

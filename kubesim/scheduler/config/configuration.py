@@ -1,4 +1,4 @@
-"""KubeSchedulerConfiguration v1 (kubescheduler.config.k8s.io), read, defaulted and validated into a ``SchedulerConfig``.
+"""Read a KubeSchedulerConfiguration v1 (kubescheduler.config.k8s.io): apply defaults, validate it, and return a ``SchedulerConfig``.
 
 Upstream: pkg/scheduler/apis/config/{v1/default_plugins.go,v1/defaults.go,validation}, framework/runtime (expandMultiPointPlugins).
 """
@@ -24,12 +24,12 @@ from kubesim.types import ReadOnlyObject
 
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
 ALL = "*"
-WITHOUT_FILE = frozenset({"NodeDeclaredFeatures"})  # it concerns Pods that are resized in place only
+NO_OP_PLUGINS = frozenset({"NodeDeclaredFeatures"})  # upstream plugins that a configuration may name, but kubesim does not implement
 WEIGHT_MAX = 2**63 - 1
-Known = Mapping[str, type[Plugin]]
+PluginClasses = Mapping[str, type[Plugin]]
 
 
-_PATH = re.compile(r'unknown field "([^"]+)"|^([\w.\[\]]+): ')
+_FIELD_PATH = re.compile(r'unknown field "([^"]+)"|^([\w.\[\]]+): ')
 
 
 class ConfigurationError(Error, ValueError):
@@ -37,30 +37,30 @@ class ConfigurationError(Error, ValueError):
 
     def at_lines(self, source: str, line_of: Callable[[str], int]) -> "ConfigurationError":
         """Return this error with file and line before each problem. ``line_of`` gives a field's line, or 0."""
-        placed = []
+        lines = []
         for text in str(self).splitlines():
-            found = _PATH.search(text)
+            found = _FIELD_PATH.search(text)
             line = line_of(found[1] or found[2]) if found else 0
-            placed.append(f"{source}:{line}: {text}" if line else f"{source}: {text}")
-        return ConfigurationError("\n".join(placed))
+            lines.append(f"{source}:{line}: {text}" if line else f"{source}: {text}")
+        return ConfigurationError("\n".join(lines))
 
 
 def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[str, type[Plugin]] | None = None) -> SchedulerConfig:
-    """Make a SchedulerConfig of a configuration object; ``plugins`` are the user's own.
+    """Convert a KubeSchedulerConfiguration object to a ``SchedulerConfig``. ``plugins`` are the custom plugin classes, by name.
 
     Raises:
-        ConfigurationError: with upstream's messages, where it has them.
+        ConfigurationError: If it is invalid. The messages are upstream's, where upstream has one.
     """
-    known: Known = {**registry(), **(plugins or {}), **dict.fromkeys(WITHOUT_FILE, Plugin)}
+    known: PluginClasses = {**registry(), **(plugins or {}), **dict.fromkeys(NO_OP_PLUGINS, Plugin)}
     with suppress(NotJson):  # the arguments of a custom plugin may be any Python objects
         document = Interner()(document)
     errors = _errors(document, known)
     if errors:
         raise ConfigurationError("\n".join(errors))
     given: Sequence[ReadOnlyObject] = document.get("profiles") or ({},)
-    ignored = [resource["name"] for resource in _managed(document) if resource.get("ignoredByScheduler")]
+    ignored = [resource["name"] for resource in _managed_resources(document) if resource.get("ignoredByScheduler")]
     profiles = tuple(_profile(profile, known, ignored) for profile in given)
-    errors = _point_errors(profiles)
+    errors = _extension_point_errors(profiles)
     if errors:
         raise ConfigurationError("\n".join(errors))
     second = 1_000_000_000
@@ -77,60 +77,62 @@ def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[
         raise ConfigurationError(str(error)) from error
 
 
-def _managed(document: ReadOnlyObject) -> Iterable[ReadOnlyObject]:
+def _managed_resources(document: ReadOnlyObject) -> Iterable[ReadOnlyObject]:
     """The resources that extenders manage."""
     return (resource for entry in document.get("extenders") or () for resource in entry.get("managedResources") or ())
 
 
-def _profile(profile: ReadOnlyObject, known: Known, ignored: Sequence[str]) -> Profile:
-    """``ignored``: resources that extenders count and NodeResourcesFit does not."""
+def _profile(profile: ReadOnlyObject, known: PluginClasses, ignored: Sequence[str]) -> Profile:
+    """Build one profile. ``ignored`` are the resources that extenders account for, so that NodeResourcesFit skips them."""
     sets = profile.get("plugins") or {}
     arguments = {entry["name"]: entry.get("args") or {} for entry in profile.get("pluginConfig") or ()}
     if ignored:
         fit = arguments.get("NodeResourcesFit") or {}
         arguments["NodeResourcesFit"] = {**fit, "ignoredResources": [*(fit.get("ignoredResources") or ()), *ignored]}
-    multi_point = merged(sets.get("multiPoint") or {})
+    multi_point = merge_multi_point(sets.get("multiPoint") or {})
     points = {
-        point: tuple(name for name in expanded(multi_point, sets.get(point) or {}) if point in known[name].extends) for point in POINTS
+        point: tuple(name for name in expand_multi_point(multi_point, sets.get(point) or {}) if point in known[name].extends)
+        for point in POINTS
     }
     weights = _weights([*((sets.get("score") or {}).get("enabled") or ()), *multi_point])
     names = dict.fromkeys(entry["name"] for entry in multi_point)
     names.update(dict.fromkeys(name for enabled in points.values() for name in enabled))
-    kept = [name for name in names if name not in WITHOUT_FILE]
+    kept = [name for name in names if name not in NO_OP_PLUGINS]
     enabled = tuple(PluginConfig(name, weights.get(name, 1), arguments.get(name, {})) for name in kept)
     return Profile(profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME, enabled, points, profile.get("percentageOfNodesToScore"))
 
 
-def merged(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
+def merge_multi_point(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
     """Merge a profile's multiPoint plugins into the defaults: each replaces a default, disables it, or is appended."""
     disabled = {entry["name"] for entry in custom.get("disabled") or ()}
-    own = {entry["name"]: entry for entry in custom.get("enabled") or ()}
+    enabled_by_name = {entry["name"]: entry for entry in custom.get("enabled") or ()}
     replaced: set[str] = set()
     found: list[ReadOnlyObject] = []
     for default in DEFAULT_PLUGINS if ALL not in disabled else ():
         if default.name in disabled:
             continue
-        if default.name in own:
+        if default.name in enabled_by_name:
             replaced.add(default.name)
-        found.append(own.get(default.name, {"name": default.name, "weight": default.weight}))
+        found.append(enabled_by_name.get(default.name, {"name": default.name, "weight": default.weight}))
     return found + [entry for entry in custom.get("enabled") or () if entry["name"] not in replaced]
 
 
-def expanded(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObject) -> tuple[str, ...]:
-    """Return the plugins of one extension point in upstream's order: those named there and in multiPoint, the other multiPoint ones, the
-    rest.
+def expand_multi_point(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObject) -> tuple[str, ...]:
+    """Return the plugin names of one extension point in upstream's order.
+
+    First come the plugins that both the point and multiPoint enable, then those only in multiPoint, then those only in the point.
     """
     explicit = [entry["name"] for entry in point.get("enabled") or ()]
     disabled = {entry["name"] for entry in point.get("disabled") or ()}
     if ALL in disabled:
         return tuple(explicit)
-    general = [entry["name"] for entry in multi_point if entry["name"] not in disabled]
-    first = [name for name in explicit if name in general]
-    return (*first, *[name for name in general if name not in explicit], *[name for name in explicit if name not in first])
+    from_multi_point = [entry["name"] for entry in multi_point if entry["name"] not in disabled]
+    first = [name for name in explicit if name in from_multi_point]
+    return (*first, *[name for name in from_multi_point if name not in explicit], *[name for name in explicit if name not in first])
 
 
 def _weights(entries: Iterable[ReadOnlyObject]) -> dict[str, int]:
-    """The first mention counts; 0 means 1."""
+    """Return each plugin's weight, from its first entry. A weight of 0 means 1."""
     weights: dict[str, int] = {}
     for entry in entries:
         weights.setdefault(entry["name"], entry.get("weight") or 1)
@@ -140,7 +142,7 @@ def _weights(entries: Iterable[ReadOnlyObject]) -> dict[str, int]:
 # ---- validation ------------------------------------------------------------------------------------------------------------------
 
 
-def _errors(document: Any, known: Known) -> list[str]:
+def _errors(document: Any, known: PluginClasses) -> list[str]:
     if not isinstance(document, Mapping):
         return [f"configuration: expected an object, got {type(document).__name__}"]
     if document.get("apiVersion", API_VERSION) != API_VERSION or document.get("kind", KIND) != KIND:
@@ -187,8 +189,8 @@ def _extender_errors(entries: Sequence[ReadOnlyObject]) -> list[str]:
         path = f"extenders[{index}]"
         if entry.get("prioritizeVerb") and (entry.get("weight") or 0) <= 0:
             errors.append(f"{path}.weight: Invalid value: {entry.get('weight') or 0}: must have a positive weight applied to it")
-        for place, resource in enumerate(entry.get("managedResources") or ()):
-            name, where = resource.get("name") or "", f"{path}.managedResources[{place}].name"
+        for resource_index, resource in enumerate(entry.get("managedResources") or ()):
+            name, where = resource.get("name") or "", f"{path}.managedResources[{resource_index}].name"
             wrong = check_qualified_name(name) or ([] if is_extended(name) else ["is an invalid extended resource name"])
             wrong += ["duplicate extender managed resource name"] if name in managed else []
             errors += [f'{where}: Invalid value: "{name}": {text}' for text in wrong]
@@ -205,8 +207,8 @@ def _extender_errors(entries: Sequence[ReadOnlyObject]) -> list[str]:
     return errors
 
 
-def _point_errors(profiles: Sequence[Profile]) -> list[str]:
-    """Every profile sorts its queue with one plugin, all profiles with the same; and every profile can bind."""
+def _extension_point_errors(profiles: Sequence[Profile]) -> list[str]:
+    """Check that all profiles use the same single queue sort plugin, and that each has a bind plugin."""
     errors = []
     sorts = [profile.points["queueSort"] for profile in profiles]
     for profile, sort in zip(profiles, sorts):
@@ -229,7 +231,7 @@ def _percentage_errors(where: ReadOnlyObject, path: str) -> list[str]:
     return [f"{path}: Invalid value: {value}: not in valid range [0-100]"]
 
 
-def _profile_errors(profile: ReadOnlyObject, path: str, known: Known) -> list[str]:
+def _profile_errors(profile: ReadOnlyObject, path: str, known: PluginClasses) -> list[str]:
     errors = _percentage_errors(profile, f"{path}.percentageOfNodesToScore")
     for point, entries in (profile.get("plugins") or {}).items():
         errors += _plugin_errors(entries or {}, f"{path}.plugins.{point}", point, known)
@@ -248,14 +250,14 @@ def _profile_errors(profile: ReadOnlyObject, path: str, known: Known) -> list[st
     return errors
 
 
-def _plugin_errors(entries: ReadOnlyObject, path: str, point: str, known: Known) -> list[str]:
+def _plugin_errors(entries: ReadOnlyObject, path: str, point: str, known: PluginClasses) -> list[str]:
     errors = []
     seen: set[str] = set()
     for entry in entries.get("enabled") or ():
         name, weight = entry.get("name") or "", entry.get("weight", 0)
         if name not in known:
             errors.append(f'{path}: plugin "{name}" does not exist')
-        elif point in POINTS and point not in known[name].extends and name not in WITHOUT_FILE:
+        elif point in POINTS and point not in known[name].extends and name not in NO_OP_PLUGINS:
             errors.append(f'{path}: plugin "{name}" does not extend {point[0].upper()}{point[1:]}Plugin plugin')
         if name in seen:
             errors.append(f'{path}: plugin "{name}" already registered')

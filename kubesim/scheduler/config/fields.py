@@ -1,6 +1,7 @@
 """The fields of a KubeSchedulerConfiguration and their types, checked as strictly as kube-scheduler decodes them.
 
-A shape is a type, a dict of field shapes, a list of one item shape, or the name of a definition in the API schema.
+The expected type of a value is written as a *shape*, which is one of: a Python type, a dict of shapes by field name, a list that holds the
+shape of its items, or the name of a definition in the Kubernetes OpenAPI schema.
 """
 
 from collections.abc import Iterator, Mapping
@@ -11,7 +12,7 @@ from kubesim.api import field, schema
 POINTS = (
     "preEnqueue", "queueSort", "preFilter", "filter", "postFilter", "preScore", "score", "reserve", "permit", "preBind", "bind", "postBind",
 )  # fmt: skip
-_TYPE = {"apiVersion": str, "kind": str}
+_TYPE_META = {"apiVersion": str, "kind": str}
 _WEIGHTED = [{"name": str, "weight": int}]
 _CURVE = [{"utilization": int, "score": int}]
 ARGUMENTS: dict[str, dict[str, Any]] = {
@@ -42,7 +43,7 @@ _EXTENDER = {
     "managedResources": [{"name": str, "ignoredByScheduler": bool}],
 }
 CONFIGURATION = {
-    **_TYPE,
+    **_TYPE_META,
     **dict.fromkeys(("parallelism", "percentageOfNodesToScore", "podInitialBackoffSeconds", "podMaxBackoffSeconds"), int),
     **dict.fromkeys(("enableProfiling", "enableContentionProfiling", "delayCacheUntilActive"), bool),
     "leaderElection": {
@@ -57,17 +58,22 @@ _EXPECTED = {str: "a string", int: "an integer", int | float: "a number", bool: 
 
 
 def argument_field_errors(plugin: str, arguments: Any, path: str) -> list[str]:
-    """Return the unknown and mistyped arguments of a built-in plugin; any other plugin takes any."""
-    return list(field_errors(arguments, _TYPE | ARGUMENTS[plugin], path)) if plugin in ARGUMENTS else []
+    """Return an error for each unknown or mistyped argument of a plugin in ``ARGUMENTS``. Other plugins accept any arguments."""
+    return list(field_errors(arguments, _TYPE_META | ARGUMENTS[plugin], path)) if plugin in ARGUMENTS else []
 
 
 def field_errors(value: Any, shape: Any, path: str = "") -> Iterator[str]:
     """Yield a message for each unknown or mistyped field of a value."""
-    wanted: Any = Mapping if isinstance(shape, dict | str) else list if isinstance(shape, list) else shape
+    wanted: Any = shape
+    if isinstance(shape, dict | str):
+        wanted = Mapping
+    elif isinstance(shape, list):
+        wanted = list
     if not isinstance(value, wanted) or isinstance(value, bool) != (wanted is bool):
         yield f"{path}: Invalid value: {field.show(value)}: expected {_EXPECTED[wanted]}"
     elif isinstance(shape, str):
-        yield from (_unknown(f"{path}.{each.path}") if each.kind == "unknown" else f"{path}.{each}" for each in schema.check(value, shape))
+        for problem in schema.check(value, shape):
+            yield _unknown_field_error(f"{path}.{problem.path}") if problem.kind == "unknown" else f"{path}.{problem}"
     elif isinstance(shape, list):
         for index, item in enumerate(value):
             yield from field_errors(item, shape[0], f"{path}[{index}]")
@@ -77,10 +83,10 @@ def field_errors(value: Any, shape: Any, path: str = "") -> Iterator[str]:
         for name, item in value.items():
             inner = f"{path}.{name}" if path else name
             if name not in shape:
-                yield _unknown(inner)
+                yield _unknown_field_error(inner)
             elif item is not None:
                 yield from field_errors(item, shape[name], inner)
 
 
-def _unknown(path: str) -> str:
+def _unknown_field_error(path: str) -> str:
     return f'strict decoding error: unknown field "{path}"'

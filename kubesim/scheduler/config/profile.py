@@ -13,8 +13,8 @@ from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
 if TYPE_CHECKING:
     from kubesim.scheduler.framework.contract import Plugin
 
-FIRST, SEEDED = "first", "seeded"
-SCREENED, UPSTREAM = "screened", "upstream"
+FIRST, SEEDED = "first", "seeded"  # the values of ``SchedulerConfig.tie_break``
+SCREENED, UPSTREAM = "screened", "upstream"  # the values of ``SchedulerConfig.backlog``
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,9 +66,9 @@ class Profile:
     percentage: int | None = None
 
 
-def default_profile(own: Iterable[type["Plugin"]] = ()) -> Profile:
-    """The default profile, and a user's own plugins after its plugins."""
-    return Profile(plugins=(*DEFAULT_PLUGINS, *[PluginConfig(plugin.name, plugin.weight) for plugin in own]))
+def default_profile(custom: Iterable[type["Plugin"]] = ()) -> Profile:
+    """Return the default profile, with the ``custom`` plugins after the built-in ones."""
+    return Profile(plugins=(*DEFAULT_PLUGINS, *[PluginConfig(plugin.name, plugin.weight) for plugin in custom]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ class SchedulerConfig:
         backoff_max_ns: The longest back-off.
         unschedulable_max_ns: An unschedulable Pod is retried after this time even without an event.
         unschedulable_flush_ns: The interval of the check for such Pods.
-        backlog: As for ``Cluster``.
+        backlog: ``"screened"`` skips the retries of unschedulable Pods that are certain to fail; ``"upstream"`` makes them all.
     """
 
     profiles: tuple[Profile, ...] = (Profile(),)

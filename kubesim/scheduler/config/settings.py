@@ -1,4 +1,4 @@
-"""From the scheduler's arguments to a ``SchedulerConfig``: the one reader for engines, clusters, studies and commands."""
+"""Build a ``SchedulerConfig`` from the user's scheduler arguments. Engines, clusters, studies and CLI commands all use these functions."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -12,22 +12,23 @@ from kubesim.scheduler.config.configuration import ConfigurationError, read_conf
 from kubesim.scheduler.config.profile import PluginConfig, Profile, SchedulerConfig
 from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.framework.extender import Transport, no_transport
-from kubesim.scheduler.framework.plugin_checks import unused_parts
+from kubesim.scheduler.framework.plugin_checks import never_called_warnings
 
 SchedulerSource = SchedulerConfig | Mapping[str, Any] | str | Path
 _DEFAULT = SchedulerConfig()
 
 
 def scheduler_config(source: SchedulerSource | None, plugins: Iterable[type[Plugin]] = ()) -> SchedulerConfig | None:
-    """A SchedulerConfig of a KubeSchedulerConfiguration (an object, or the path of a YAML or JSON file); None stays None.
+    """Convert a KubeSchedulerConfiguration, given as a dict or as the path of a YAML or JSON file, to a ``SchedulerConfig``.
 
-    Raises ConfigurationError (a ValueError) with every problem; those of a file with file and line.
+    None and a ``SchedulerConfig`` are returned unchanged. Raises ConfigurationError (a ValueError) that lists every problem, with file name
+    and line if the source is a file.
     """
     if source is None or isinstance(source, SchedulerConfig):
         return source
-    own = {plugin.name: plugin for plugin in plugins}
+    custom = {plugin.name: plugin for plugin in plugins}
     if isinstance(source, Mapping):
-        return read_configuration(source, plugins=own)
+        return read_configuration(source, plugins=custom)
     if not isinstance(source, str | Path):
         kind = type(source).__name__
         raise ConfigurationError(f"scheduler_config: expected a KubeSchedulerConfiguration or a file of one, got {kind}")
@@ -36,7 +37,7 @@ def scheduler_config(source: SchedulerSource | None, plugins: Iterable[type[Plug
     except ManifestError as error:
         raise ConfigurationError(str(error)) from error
     try:
-        return read_configuration(document.value, plugins=own)
+        return read_configuration(document.value, plugins=custom)
     except ConfigurationError as error:
         raise error.at_lines(str(source), document.line_of) from error
 
@@ -44,7 +45,8 @@ def scheduler_config(source: SchedulerSource | None, plugins: Iterable[type[Plug
 def configure_scheduler(
     source: SchedulerSource | None, plugins: Sequence[type[Plugin]] = (), tie_break: str | None = None, backlog: str | None = None
 ) -> SchedulerConfig:
-    """Return the configuration of ``source``, or the default profile with ``plugins``, and the settings that are not None."""
+    """Return the configuration of ``source``, or else the default profile plus ``plugins``. Apply ``tie_break`` and ``backlog`` if given.
+    """
     for plugin in plugins:
         if not (isinstance(plugin, type) and issubclass(plugin, Plugin)):
             raise ValueError(f"the scheduler plugin is {plugin!r}; expected a subclass of Plugin or ScalarPlugin")
@@ -58,7 +60,7 @@ def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]],
     """Return a warning for each of these arguments that has no effect."""
     advice = "does not run, because the scheduler configuration does not enable it; add it to plugins.multiPoint.enabled"
     found = [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
-    found += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in unused_parts(plugin)]
+    found += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in never_called_warnings(plugin)]
     if bool(config.extenders) != (transport not in (None, no_transport)):
         text = "is missing, so every call to an extender fails" if config.extenders else "has no effect, because there is no extender"
         found.append(Problem("extender_transport", text))
@@ -74,6 +76,7 @@ def _with_plugin(profile: Profile, plugin: type[Plugin]) -> Profile:
     points, names = dict(profile.points), [each.name for each in profile.plugins]
     for point in sorted(plugin.extends):
         others = [name for name in points.get(point, names) if name != plugin.name]
-        points[point] = (plugin.name, *others) if point in ("queueSort", "bind") else (*others, plugin.name)  # there, the first one wins
+        # At queueSort and bind the first plugin wins, so the new one goes first.
+        points[point] = (plugin.name, *others) if point in ("queueSort", "bind") else (*others, plugin.name)
     added = () if plugin.name in names else (PluginConfig(plugin.name, plugin.weight),)
     return replace(profile, plugins=(*profile.plugins, *added), points=points)

@@ -1,11 +1,11 @@
-"""The scheduler plugin interface: upstream's extension points, vectorised over the node table.
+"""The scheduler plugin interface: kube-scheduler's extension points, where each call handles many nodes at once as a numpy array.
 
-A built-in plugin is a file ``plugins/<name>.py`` that exports a ``Plugin`` subclass as ``PLUGIN``. Each profile has one instance. It stores
-nothing per Pod: ``pre_filter`` and ``pre_score`` return a state, which the other methods receive. Pods with equal ``signature`` share those
-states and their results (row_answers.py).
+A built-in plugin is a file ``plugins/<name>.py`` that exports a ``Plugin`` subclass as ``PLUGIN``. Each profile has one instance of it.
+Filters and scores keep no per-Pod data on the instance: ``pre_filter`` and ``pre_score`` return a state, which the other methods receive.
+Pods with an equal ``signature`` share those states and their results (row_answers.py).
 
-Dimension key: N rows of the node table, ``rows`` an int64 array of row numbers (None: every row up to ``table.row_count``), K its
-length. A filter returns a reason code per row, int64 (K,), 0 = fits; a score int64 (K,) in upstream's integer arithmetic.
+A row is a node's index in the node table. ``rows`` is an int64 array of K rows, or None for every row up to ``table.row_count``. A filter
+returns K int64 reason codes, where 0 means that the Pod fits. A score returns K int64 values, computed in upstream's integer arithmetic.
 ``filter_row`` and ``score_row`` compute the same for one row, and are the reference in the tests.
 
 Upstream: pkg/scheduler/framework/interface.go.
@@ -28,7 +28,7 @@ from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.waiting_pods import WaitingPods
 
 if TYPE_CHECKING:
-    from kubesim.scheduler.state.domains import Domains
+    from kubesim.scheduler.state.domains import DomainCache
     from kubesim.scheduler.state.node_table import NodeTable
     from kubesim.scheduler.state.nominator import Nominator
     from kubesim.scheduler.state.pod_facts import PodInfo
@@ -72,7 +72,7 @@ class Normalization(Enum):
 class Rejection(NamedTuple):
     """Why a node or a Pod is rejected. ``code`` is ``UNSCHEDULABLE`` (preemption may help), ``UNRESOLVABLE`` or ``ERROR``."""
 
-    code: str  # UNSCHEDULABLE or UNRESOLVABLE; ERROR after the choice, and of plugins that may fail
+    code: str  # UNSCHEDULABLE or UNRESOLVABLE; ERROR from Reserve onwards, or from a filter that sets ``may_fail``
     reasons: tuple[str, ...]
 
     @property
@@ -82,7 +82,7 @@ class Rejection(NamedTuple):
 
 
 class CycleError(ValueError):
-    """A plugin failed, so the cycle has no result. If ``plugins`` are given, the Pod waits for one of their events."""
+    """A plugin failed, so the cycle has no result. If ``plugins`` are given, the Pod waits for an event that one of them registered."""
 
     def __init__(self, message: str, plugins: tuple[str, ...] = ()) -> None:
         super().__init__(message)
@@ -90,7 +90,7 @@ class CycleError(ValueError):
 
 
 class UntilPodUpdate(str):
-    """A PreEnqueue message that holds until the Pod itself changes, so the queue asks no hint about it."""
+    """A PreEnqueue message that stays valid until the Pod itself changes, so the queue runs no queueing hints for the Pod."""
 
     __slots__ = ()
     needs_pod_update = True
@@ -112,7 +112,7 @@ class _Unsignable:
 
 
 SKIP = Skip()
-UNSIGNABLE = _Unsignable()  # a signature part of a Pod that must not share anything with others
+UNSIGNABLE = _Unsignable()  # returned by ``Plugin.signature`` for a Pod that must not share cached results with other Pods
 
 
 class Prepared(NamedTuple):
@@ -129,9 +129,9 @@ class Wait(NamedTuple):
 
 
 class Until(NamedTuple):
-    """A condition that PreBind waits for. It is checked at once, and after each change of a watched object.
+    """A condition that PreBind waits for. ``holds()`` is called immediately, and again after each change of a watched object.
 
-    ``about`` limits the checks to changes of these objects, each given as (resource, key).
+    ``about`` limits those calls to changes of the listed objects, each given as (resource, key).
     """
 
     holds: Callable[[], bool]
@@ -139,8 +139,8 @@ class Until(NamedTuple):
     about: tuple[tuple[str, str], ...] = ()
 
 
-# What a PreBind does, one step after the other: a Request is sent and its outcome (an object or an ApiError) sent back in; an Until
-# answers whether it held in time. It returns a Rejection, or None when the Pod may be bound.
+# The generator that ``pre_bind`` returns. Yielding a Request sends it and receives the object or an ApiError. Yielding an Until receives
+# whether the condition came true before its timeout. The generator returns a Rejection, or None when the Pod may be bound.
 Steps = Generator[Request | Until, Any, Rejection | None]
 
 
@@ -155,20 +155,20 @@ NODE_ADD = ClusterEvent("Node", "Add")
 NODE_DELETE = ClusterEvent("Node", "Delete")
 NODE_ALLOCATABLE = ClusterEvent("Node", "UpdateNodeAllocatable")
 NODE_LABEL = ClusterEvent("Node", "UpdateNodeLabel")
-NODE_TAINT = ClusterEvent("Node", "UpdateNodeTaint")  # spec.unschedulable is upstream's taint too
+NODE_TAINT = ClusterEvent("Node", "UpdateNodeTaint")  # as upstream, a change of spec.unschedulable counts too
 NODE_CONDITION = ClusterEvent("Node", "UpdateNodeCondition")
 ASSIGNED_POD_ADD = ClusterEvent("AssignedPod", "Add")
 ASSIGNED_POD_LABEL = ClusterEvent("AssignedPod", "UpdatePodLabel")
 ASSIGNED_POD_SCALE_DOWN = ClusterEvent("AssignedPod", "UpdatePodScaleDown")
 ASSIGNED_POD_DELETE = ClusterEvent("AssignedPod", "Delete")
 POD_ADD = ClusterEvent("Pod", "Add")  # another Pod without a node
-POD_LABEL = ClusterEvent("Pod", "UpdatePodLabel")  # of the waiting Pod itself, like those below
+POD_LABEL = ClusterEvent("Pod", "UpdatePodLabel")  # this and the next four are updates of the pending Pod itself
 POD_SCALE_DOWN = ClusterEvent("Pod", "UpdatePodScaleDown")
 POD_GATES_ELIMINATED = ClusterEvent("Pod", "UpdatePodSchedulingGatesEliminated")
 POD_TOLERATION = ClusterEvent("Pod", "UpdatePodToleration")
 POD_CLAIMS = ClusterEvent("Pod", "UpdatePodGeneratedResourceClaim")
 
-# Objects beside nodes and Pods go by the name that ``Objects`` has for their resource.
+# Events of objects other than nodes and Pods use the plural resource name, as ``Objects`` does.
 CLAIM_ADD, CLAIM_UPDATE = ClusterEvent("persistentvolumeclaims", "Add"), ClusterEvent("persistentvolumeclaims", "Update")
 VOLUME_ADD, VOLUME_UPDATE = ClusterEvent("persistentvolumes", "Add"), ClusterEvent("persistentvolumes", "Update")
 CLASS_ADD, CLASS_UPDATE = ClusterEvent("storageclasses", "Add"), ClusterEvent("storageclasses", "Update")
@@ -179,7 +179,7 @@ Hint = Callable[["PodInfo", Any, Any], bool]
 
 
 def always(_pod: "PodInfo", _old: Any, _new: Any) -> bool:
-    """The hint of an event that may always help."""
+    """A queueing hint that requeues the Pod on every occurrence of the event."""
     return True
 
 
@@ -190,12 +190,12 @@ class Handle:
     table: "NodeTable"
     objects: Objects = field(default_factory=Objects)
     nominated: "Nominator | None" = None
-    tries_all_nodes: bool = True  # preemption looks at every node that it may help, not at a tenth of them
-    below: Callable[[int], int] | None = None  # draws a number below n: the first node that preemption tries
+    tries_all_nodes: bool = True  # preemption tries every node where it may help, not only upstream's 10 %
+    below: Callable[[int], int] | None = None  # returns a random number below n, to pick the node that preemption tries first
     gangs: Gangs = field(default_factory=Gangs)
-    extenders: list[Any] = field(default_factory=list)  # every framework's, as plugins (extender.py)
+    extenders: list[Any] = field(default_factory=list)  # the HTTP extenders, wrapped as plugins (extender.py)
     waiting: WaitingPods = field(default_factory=WaitingPods)  # the Pods that a Permit holds back
-    rooms: Rooms | None = None  # the free amounts of each node by priority, for preemption
+    rooms: Rooms | None = None  # the resources available on each node to Pods of each priority, for preemption
 
 
 class Plugin:
@@ -216,20 +216,20 @@ class Plugin:
     """
 
     name: ClassVar[str] = ""
-    weight: ClassVar[int] = 1  # of a user's own plugin, where no configuration gives it one
+    weight: ClassVar[int] = 1  # used for a custom plugin if the configuration gives it no weight
     extends: ClassVar[frozenset[str]] = frozenset()
     filter_scope: ClassVar[Scope] = Scope.NODE
     score_scope: ClassVar[Scope] = Scope.NODE
     normalization: ClassVar[Normalization] = Normalization.NONE
     needs_pre_filter: ClassVar[bool] = False  # its PostFilter fails when its PreFilter did not run
-    gated_by: ClassVar[str] = ""  # its PreEnqueue lets every Pod in that has no such field in its spec
+    gated_by: ClassVar[str] = ""  # the name of a spec field; its PreEnqueue is skipped for Pods without that field
     feature: ClassVar[int] = 0  # a built-in plugin is not called for Pods without this bit of ``Framework.features``
     reads_other_nodes: ClassVar[bool] = False  # has no effect; kept for plugins written against 0.1.0
     score_reads_feasible: ClassVar[bool] = False  # pre_score looks at the feasible rows (CLUSTER scope only)
     score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0
-    repeats_errors: ClassVar[bool] = False  # after an ERROR of its Filter the Pod waits for one of its events, not for a back-off
-    may_fail: ClassVar[bool] = False  # a rejection of its Filter may be an ERROR, which ends the cycle, whatever other nodes say
-    post_filter_is_shared: ClassVar[bool] = False  # equal Pods share one result until something changes
+    repeats_errors: ClassVar[bool] = False  # after an ERROR from its Filter, the Pod waits for one of its ``events``, not for a back-off
+    may_fail: ClassVar[bool] = False  # its Filter may reject with ERROR, which ends the cycle even if other nodes fit
+    post_filter_is_shared: ClassVar[bool] = False  # Pods with an equal signature may share one PostFilter result
 
     checks: Any = None  # the ``PluginChecks`` of a custom plugin
 
@@ -275,19 +275,25 @@ class Plugin:
         raise NotImplementedError(f"{self.name}: filter_row")
 
     def row_counts(self, state: Any, row: int) -> Any:
-        """Return what a CLUSTER-scoped filter must save of a row before a trial changes its Pods."""
+        """Return the data that ``filter_changed`` needs about a row, before preemption or nomination adds or removes Pods there."""
         return None
 
     def filter_changed(self, state: Any, row: int, before: Any) -> int:
-        """The code of a row whose Pods were changed since the state was made; ``before`` is ``row_counts`` of then."""
+        """Return the reason code of a row whose Pods changed after PreFilter. Called only for a ``CLUSTER``-scoped filter.
+
+        ``before`` is what ``row_counts`` returned before the change.
+        """
         return int(self.filter(state, np.array([row], np.int64))[0])
 
     def filter_kernel(self, state: Any) -> FitKernel | None:
-        """The filter as a check of a row's amounts (ROW scope only), or None."""
+        """Return the filter as a compiled check of a node's resource totals (``ROW`` scope only), or None."""
         return None
 
-    def group_filters(self, pod: "PodInfo", domains: "Domains") -> Sequence[Step] | None:
-        """PreFilter and Filter as compiled steps; None leaves this Pod to the numpy methods. Subclasses do not inherit its use."""
+    def group_filters(self, pod: "PodInfo", domains: "DomainCache") -> Sequence[Step] | None:
+        """Return PreFilter and Filter as compiled steps, or None to use the numpy methods for this Pod.
+
+        It is called only if the plugin's own class defines it, because a subclass may have changed the numpy methods.
+        """
         return None
 
     def rejection(self, state: Any, code: int) -> Rejection:
@@ -309,8 +315,8 @@ class Plugin:
     def score_kernel(self, state: Any) -> None:
         """Not called; kept for plugins written against 0.1.0."""
 
-    def group_scores(self, pod: "PodInfo", domains: "Domains", weight: int) -> Sequence[Step] | None:
-        """The normalized and weighted score as compiled steps, as in ``group_filters``."""
+    def group_scores(self, pod: "PodInfo", domains: "DomainCache", weight: int) -> Sequence[Step] | None:
+        """Return the normalized and weighted score as compiled steps. The rules of ``group_filters`` apply."""
         return None
 
     def normalize(self, state: Any, scores: Ints) -> Ints:
@@ -341,7 +347,7 @@ class Plugin:
         return None
 
     def bind(self, pod: "PodInfo", row: int) -> Request | None:
-        """The request that binds the Pod; None leaves it to the next plugin."""
+        """Return the request that binds the Pod, or None to leave the binding to the next plugin."""
         return None
 
     def post_bind(self, pod: "PodInfo", row: int) -> None:

@@ -1,8 +1,9 @@
-"""Why a Pod fits nowhere: the first rejecting plugin and its reasons for each node, and upstream's one-line summary.
+"""Why a Pod fits on no node: the first rejecting plugin and its reasons for each node, and upstream's one-line summary.
 
-A diagnosis is computed on demand. Nothing is kept for a Pod that was placed.
+A diagnosis is computed on demand, so nothing is kept for a Pod that was placed. A row is a node's index in the node table, and arrays with
+the suffix ``_N`` have one entry per row. A row's verdict is the pair (index of the rejecting filter, reason code).
 
-Dimension key: N rows. Upstream: pkg/scheduler/framework/types.go (Diagnosis, FitError).
+Upstream: pkg/scheduler/framework/types.go (Diagnosis, FitError).
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,25 +18,28 @@ from kubesim.scheduler.state.arrays import Ints
 if TYPE_CHECKING:
     from kubesim.scheduler.state.node_table import NodeTable
 
-FITS, OUTSIDE, GONE = -1, -2, -3  # in place of a filter's index: passed, not among the PreFilter's names, not a node
+# Values of ``Diagnosis.filter_N`` other than a filter's index.
+FITS = -1  # the node passed all filters
+EXCLUDED = -2  # PreFilter excluded the node
+NO_NODE = -3  # the row has no Node
 PRE_FILTER_RESULT = "PreFilterResult"
 NO_NODES = "no nodes available to schedule pods"
 
 
 class Diagnosis:
-    """The outcome of all filters on all nodes. ``filter_N`` (int16) is the index of the rejecting filter, or FITS, OUTSIDE, GONE.
+    """The outcome of all filters on all nodes. ``filter_N`` (int16) is the index of the rejecting filter, or a negative constant above.
 
-    ``known_codes`` has the codes of all rows for some filters, by index; the other filters are called.
+    ``known_codes`` maps the index of a filter to its precomputed codes for all rows. The other filters are called.
     """
 
     __slots__ = (
-        "_counted",
         "_counts",
         "_filters",
         "_messages",
-        "_names_plugins",
         "_plugins",
+        "_rejection_counts",
         "_resolvable",
+        "_restricting_plugins",
         "_table",
         "code_N",
         "filter_N",
@@ -48,31 +52,32 @@ class Diagnosis:
         table: "NodeTable",
         filters: list[tuple[Plugin, Any]],
         node_names: frozenset[str] | None,
-        names_plugins: tuple[str, ...],
+        restricting_plugins: tuple[str, ...],
         pre_filter: tuple[str, Rejection] | None,
         known_codes: Mapping[int, Ints],
     ) -> None:
         self.memo: dict[Any, Any] = {}  # results of PostFilter, reused for the next Pod of the same signature
-        self._counts: dict[tuple[int, int], int] = {}  # (filter, code) -> rows, in this order
-        self._counted: list[tuple[Rejection, int]] | None = None
+        self._counts: dict[tuple[int, int], int] = {}  # verdict -> number of rows, sorted by verdict
+        self._rejection_counts: list[tuple[Rejection, int]] | None = None
         self._messages: dict[str, str] = {}
         self._plugins: tuple[str, ...] | None = None
         self._resolvable: Any = None
         self._table = table
         self._filters = filters
-        self._names_plugins = names_plugins  # the plugins whose PreFilter restricted the names
+        self._restricting_plugins = restricting_plugins  # the plugins whose PreFilter restricted the eligible node names
         self.pre_filter = pre_filter  # (plugin, rejection) when no filter ran at all
         self.code_N = np.zeros(table.row_count, np.int64)
+        # Map the 0 or 1 of ``alive_N`` in place: a row without a Node gets NO_NODE, and any other its initial value.
         self.filter_N = table.alive_N[: table.row_count].astype(np.int16)
-        self.filter_N *= (FITS if pre_filter is None and node_names is None else OUTSIDE) - GONE
-        self.filter_N += GONE
+        self.filter_N *= (FITS if pre_filter is None and node_names is None else EXCLUDED) - NO_NODE
+        self.filter_N += NO_NODE
         if pre_filter is None and node_names is not None:
             self.filter_N[table.named_N(node_names)] = FITS
-            if outside_count := int(np.count_nonzero(self.filter_N == OUTSIDE)):
-                self._counts[OUTSIDE, 0] = outside_count
-        self._run(known_codes)
+            if excluded_count := int(np.count_nonzero(self.filter_N == EXCLUDED)):
+                self._counts[EXCLUDED, 0] = excluded_count
+        self._run_filters(known_codes)
 
-    def _run(self, known_codes: Mapping[int, Ints]) -> None:
+    def _run_filters(self, known_codes: Mapping[int, Ints]) -> None:
         """Apply the filters in order to the rows that every earlier one let pass."""
         for index, (plugin, state) in enumerate(self._filters):
             if sum(self._counts.values()) == self._table.node_count:
@@ -88,9 +93,9 @@ class Diagnosis:
         """Return a diagnosis with new verdicts, (filter or FITS, code), for some rows. No plugin is called. O(N) if any differs."""
         counts = self._counts
         after = Diagnosis.__new__(Diagnosis)
-        after.memo, after._counted = {}, None
+        after.memo, after._rejection_counts = {}, None
         after._table, after._filters = self._table, self._filters
-        after._names_plugins, after.pre_filter = self._names_plugins, self.pre_filter
+        after._restricting_plugins, after.pre_filter = self._restricting_plugins, self.pre_filter
         verdicts = {row: verdict for row, verdict in verdicts.items() if verdict != (self.filter_N[row], self.code_N[row])}
         if not verdicts:
             after._messages, after._plugins, after._resolvable, after._counts = self._messages, self._plugins, self._resolvable, counts
@@ -98,22 +103,22 @@ class Diagnosis:
             return after
         after._messages, after._plugins, after._resolvable = {}, None, None
         after.filter_N, after.code_N = self.filter_N.copy(), self.code_N.copy()
-        moved = dict(counts)
+        new_counts = dict(counts)
         for row, (index, code) in verdicts.items():
             before = (int(self.filter_N[row]), int(self.code_N[row]))
             after.filter_N[row], after.code_N[row] = index, code
-            if before in moved:
-                moved[before] -= 1
+            if before in new_counts:
+                new_counts[before] -= 1
             if index != FITS:
-                moved[(index, code)] = moved.get((index, code), 0) + 1
-        after._counts = {key: moved[key] for key in sorted(moved) if moved[key]}
+                new_counts[(index, code)] = new_counts.get((index, code), 0) + 1
+        after._counts = {key: new_counts[key] for key in sorted(new_counts) if new_counts[key]}
         return after
 
     @property
     def unschedulable_plugins(self) -> tuple[str, ...]:
         """The names of the plugins that rejected the Pod on any node."""
         if self._plugins is None:
-            names = dict.fromkeys(self._names_plugins)
+            names = dict.fromkeys(self._restricting_plugins)
             if self.pre_filter is not None:
                 names[self.pre_filter[0]] = None
             else:
@@ -122,27 +127,29 @@ class Diagnosis:
         return self._plugins
 
     def rejection(self, row: int) -> tuple[str, Rejection] | None:
-        """(plugin, rejection) of a node, None when it fits. O(1)."""
+        """Return (plugin name, rejection) for a node, or None if the Pod fits there. O(1)."""
         index = int(self.filter_N[row])
         if index == FITS:
             return None
         if self.pre_filter is not None:
             return self.pre_filter
-        if index == OUTSIDE:
-            return PRE_FILTER_RESULT, outside(self._names_plugins)
+        if index == EXCLUDED:
+            return PRE_FILTER_RESULT, exclusion_rejection(self._restricting_plugins)
         return self._filters[index][0].name, self._rejection_of(index, int(self.code_N[row]))
 
-    def counted(self) -> list[tuple[Rejection, int]]:
-        """(rejection, how many rows) of every different verdict. O(verdicts)."""
+    def rejection_counts(self) -> list[tuple[Rejection, int]]:
+        """Return (rejection, number of rows) for each distinct verdict. O(verdicts)."""
         if self.pre_filter is not None:
-            return [(self.pre_filter[1], int((self.filter_N != GONE).sum()))]
-        if self._counted is None:
-            self._counted = [(self._rejection_of(index, code), count) for (index, code), count in self._counts.items()]
-        return list(self._counted)
+            return [(self.pre_filter[1], int((self.filter_N != NO_NODE).sum()))]
+        if self._rejection_counts is None:
+            self._rejection_counts = [(self._rejection_of(index, code), count) for (index, code), count in self._counts.items()]
+        return list(self._rejection_counts)
 
     def failure(self) -> CycleError | None:
         """Return the error of a filter that failed on some node, or None. O(verdicts)."""
-        for (index, code), _ in self._counts.items() if self.pre_filter is None else ():
+        if self.pre_filter is not None:
+            return None
+        for index, code in self._counts:
             if index >= 0 and (rejection := self._rejection_of(index, code)).code == ERROR:
                 plugin = self._filters[index][0]
                 message = f'running "{plugin.name}" filter plugin: {", ".join(rejection.reasons)}'
@@ -157,7 +164,7 @@ class Diagnosis:
 
     def _find_resolvable(self) -> Ints:
         if self.pre_filter is not None:
-            return np.flatnonzero(self.filter_N != GONE) if self.pre_filter[1].is_resolvable else np.zeros(0, np.int64)
+            return np.flatnonzero(self.filter_N != NO_NODE) if self.pre_filter[1].is_resolvable else np.zeros(0, np.int64)
         found_N = np.zeros(len(self.filter_N), bool)
         for index, code in self._counts:
             if self._rejection_of(index, code).is_resolvable:
@@ -165,8 +172,8 @@ class Diagnosis:
         return np.flatnonzero(found_N)
 
     def _rejection_of(self, index: int, code: int) -> Rejection:
-        if index == OUTSIDE:
-            return outside(self._names_plugins)
+        if index == EXCLUDED:
+            return exclusion_rejection(self._restricting_plugins)
         plugin, state = self._filters[index]
         return plugin.rejection(state, code)
 
@@ -186,18 +193,18 @@ class Diagnosis:
             return NO_NODES
         if self.pre_filter is not None:
             return fit_message(self._table.node_count, ", ".join(self.pre_filter[1].reasons), {}, post_filter_message)
-        return fit_message(self._table.node_count, "", histogram_of(self.counted()), post_filter_message)
+        return fit_message(self._table.node_count, "", histogram_of(self.rejection_counts()), post_filter_message)
 
 
-def outside(plugins: tuple[str, ...]) -> Rejection:
-    """The rejection of a node whose name a PreFilter left out."""
+def exclusion_rejection(plugins: tuple[str, ...]) -> Rejection:
+    """Return the rejection of a node that is not among the node names which these plugins' PreFilter allows."""
     return Rejection(UNRESOLVABLE, (f"node(s) didn't satisfy plugin(s) [{' '.join(plugins)}]",))
 
 
-def histogram_of(counted: Iterable[tuple[Rejection, int]]) -> dict[str, int]:
-    """Sum counts per reason."""
+def histogram_of(counts: Iterable[tuple[Rejection, int]]) -> dict[str, int]:
+    """Return the number of nodes per reason, given (rejection, number of nodes) pairs."""
     histogram: dict[str, int] = {}
-    for rejection, count in counted:
+    for rejection, count in counts:
         for reason in rejection.reasons:
             histogram[reason] = histogram.get(reason, 0) + count
     return histogram

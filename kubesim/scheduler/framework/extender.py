@@ -32,12 +32,12 @@ from kubesim.types import Object
 
 Transport = Callable[[str, Object, int], Any]  # (url, body, timeout_ns) -> the decoded response; raises OSError
 TIMEOUT_NS = 5 * SECOND
-POINTS_SCALE = 10  # an extender gives 0 to 10
+SCORE_SCALE = 10  # an extender scores from 0 to 10, a plugin from 0 to 100
 
 
 @dataclass(frozen=True, slots=True)
 class Extender:
-    """One entry of ``extenders``."""
+    """One entry of ``extenders`` in a KubeSchedulerConfiguration."""
 
     url: str
     filter_verb: str = ""
@@ -46,13 +46,13 @@ class Extender:
     preempt_verb: str = ""
     weight: int = 1
     timeout_ns: int = TIMEOUT_NS
-    knows_nodes: bool = False  # names are enough (nodeCacheCapable)
+    knows_nodes: bool = False  # nodeCacheCapable: requests carry node names instead of whole Node objects
     is_ignorable: bool = False
-    resources: tuple[str, ...] = ()  # it sees only Pods that request one of these
+    resources: tuple[str, ...] = ()  # managedResources: it is called only for Pods that request one of these
 
 
 class ExtenderPlugin(Plugin):
-    """An extender as a plugin. Its results are never shared between Pods."""
+    """An extender wrapped as a plugin. Its results are never shared between Pods. A row is a node's index in the node table."""
 
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
     filter_scope = score_scope = Scope.CLUSTER
@@ -67,7 +67,7 @@ class ExtenderPlugin(Plugin):
         return UNSIGNABLE if self.is_interested(pod) else None
 
     def is_interested(self, pod: PodInfo) -> bool:
-        """Return whether the Pod requests a resource that the extender manages. Without such resources it sees all Pods."""
+        """Return whether the Pod requests a resource that the extender manages. An extender that manages none gets all Pods."""
         wanted = self.extender.resources
         return not wanted or any(name in pod.facts.requests.real for name in wanted)
 
@@ -77,28 +77,28 @@ class ExtenderPlugin(Plugin):
     def filter(self, state: Object, rows: RowsOrAll) -> Ints:
         """Send all these nodes in one request."""
         index = self.table.index(rows).tolist()
-        named = {self.table.names[row] or "": row for row in index if self.table.nodes[row] is not None}
+        row_by_name = {self.table.names[row] or "": row for row in index if self.table.nodes[row] is not None}
         try:
-            answer = self._call(self.extender.filter_verb, state, named)
-            if answer.get("error"):
-                raise OSError(answer["error"])
+            response = self._call(self.extender.filter_verb, state, row_by_name)
+            if response.get("error"):
+                raise OSError(response["error"])
         except OSError as error:
             if self.extender.is_ignorable:
                 return np.zeros(len(index), np.int64)
             code = self._code(Rejection(UNRESOLVABLE, (str(error),)))
             return np.full(len(index), code, np.int64)
-        passed = answer.get("nodenames")
+        passed = response.get("nodenames")
         if passed is None:
-            passed = [node["metadata"]["name"] for node in (answer.get("nodes") or {}).get("items") or ()]
-        hopeless, failed = answer.get("failedAndUnresolvableNodes") or {}, answer.get("failedNodes") or {}
+            passed = [node["metadata"]["name"] for node in (response.get("nodes") or {}).get("items") or ()]
+        unresolvable, failed = response.get("failedAndUnresolvableNodes") or {}, response.get("failedNodes") or {}
         kept = dict.fromkeys(passed)
         codes = np.zeros(len(index), np.int64)
-        for place, row in enumerate(index):
+        for position, row in enumerate(index):
             name = self.table.names[row] or ""
-            if name in hopeless:
-                codes[place] = self._code(Rejection(UNRESOLVABLE, (hopeless[name],)))
+            if name in unresolvable:
+                codes[position] = self._code(Rejection(UNRESOLVABLE, (unresolvable[name],)))
             elif name in failed or name not in kept:
-                codes[place] = self._code(Rejection(UNSCHEDULABLE, (failed.get(name, "node(s) didn't pass the extender"),)))
+                codes[position] = self._code(Rejection(UNSCHEDULABLE, (failed.get(name, "node(s) didn't pass the extender"),)))
         return codes
 
     def filter_row(self, state: Object, row: int) -> int:
@@ -109,6 +109,7 @@ class ExtenderPlugin(Plugin):
         return 0
 
     def _code(self, rejection: Rejection) -> int:
+        """Return the reason code of a rejection, assigning the next free code to a new one."""
         if rejection not in self._rejections:
             self._rejections.append(rejection)
         return self._rejections.index(rejection) + 1
@@ -120,20 +121,20 @@ class ExtenderPlugin(Plugin):
         """Request the scores of the feasible nodes; return them by node name."""
         if not self.extender.prioritize_verb or not self.is_interested(pod):
             return SKIP
-        named = {self.table.names[row] or "": row for row in feasible_rows.tolist()}
+        row_by_name = {self.table.names[row] or "": row for row in feasible_rows.tolist()}
         try:
-            answer = self._call(self.extender.prioritize_verb, pod.obj, named)
+            response = self._call(self.extender.prioritize_verb, pod.obj, row_by_name)
         except OSError:
             return SKIP  # upstream goes on without these scores
-        return {entry["host"]: int(entry["score"]) for entry in answer}
+        return {entry["host"]: int(entry["score"]) for entry in response}
 
     def score(self, state: Mapping[str, int], rows: RowsOrAll) -> Ints:
         return np.array([self.score_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
 
     def score_row(self, state: Mapping[str, int], row: int) -> int:
-        return POINTS_SCALE * state.get(self.table.names[row] or "", 0)
+        return SCORE_SCALE * state.get(self.table.names[row] or "", 0)
 
-    def bind_by_itself(self, pod: PodInfo, node_name: str) -> str | None:
+    def call_bind_verb(self, pod: PodInfo, node_name: str) -> str | None:
         """Call the bind verb. Return "" on success, the error on failure, and None if this extender does not bind the Pod."""
         if not self.extender.bind_verb or not self.is_interested(pod):
             return None
@@ -147,12 +148,12 @@ class ExtenderPlugin(Plugin):
         """Call a verb and return the response. Raises OSError."""
         return self._transport(f"{self.extender.url.rstrip('/')}/{verb}", copy(body), self.extender.timeout_ns)
 
-    def _call(self, verb: str, pod: Object, named: Mapping[str, int]) -> Any:
+    def _call(self, verb: str, pod: Object, row_by_name: Mapping[str, int]) -> Any:
         body: Object = {"pod": pod}
         if self.extender.knows_nodes:
-            body["nodenames"] = list(named)
+            body["nodenames"] = list(row_by_name)
         else:
-            body["nodes"] = {"items": [self.table.nodes[row] for row in named.values()]}
+            body["nodes"] = {"items": [self.table.nodes[row] for row in row_by_name.values()]}
         return self.post(verb, body)
 
 

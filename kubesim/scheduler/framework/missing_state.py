@@ -1,6 +1,7 @@
-"""Plugins that a profile enables at Filter without PreFilter, or at Score without PreScore.
+"""Reproduce upstream's errors for a profile that enables a plugin at Filter without PreFilter, or at Score without PreScore.
 
-Most plugins compute their state themselves then. Those listed here fail the cycle, as upstream's do.
+In such a profile most plugins compute the missing state themselves. The plugins listed here fail the scheduling cycle instead, because
+upstream's cannot read their state from the CycleState.
 """
 
 from typing import Any
@@ -27,7 +28,7 @@ SCORE_ERRORS = {
 
 
 class MissingState(Plugin):
-    """Stands in for the plugin of its name at the extension point that fails."""
+    """Replaces the plugin of the same name at Filter or Score, and fails there with upstream's message."""
 
     may_fail = True
     score_scope = Scope.CLUSTER
@@ -44,9 +45,14 @@ class MissingState(Plugin):
         return np.zeros(1, np.int64)
 
 
-def with_stand_ins(plugins: list[Plugin], prepared: list[Plugin], errors: dict[str, str]) -> list[Plugin]:
-    """The plugins of Filter or Score, with a stand-in for each that fails because it is not among the ``prepared``."""
-    return [
-        type(each.name, (MissingState,), {"name": each.name})({}, each.handle) if each.name in errors and each not in prepared else each
-        for each in plugins
-    ]
+def with_missing_state_errors(plugins: list[Plugin], prepared: list[Plugin], errors: dict[str, str]) -> list[Plugin]:
+    """Return the Filter or Score ``plugins``, with a ``MissingState`` in place of each that is in ``errors`` but not in ``prepared``.
+
+    ``prepared`` are the plugins that are enabled at PreFilter or PreScore.
+    """
+    return [_stand_in(each) if each.name in errors and each not in prepared else each for each in plugins]
+
+
+def _stand_in(plugin: Plugin) -> Plugin:
+    named_class: type[Plugin] = type(plugin.name, (MissingState,), {"name": plugin.name})
+    return named_class({}, plugin.handle)

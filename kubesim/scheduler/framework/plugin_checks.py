@@ -1,6 +1,6 @@
-"""Check what a custom plugin returns, so that a wrong type or range names the plugin and does not silently change its meaning.
+"""Check what a custom scheduler plugin returns, so that a wrong type or range raises an error that names the plugin.
 
-Dimension key: K requested rows, F feasible rows.
+A row is a node's index in the node table. Array suffixes: K requested rows, F feasible rows.
 """
 
 import math
@@ -20,6 +20,7 @@ from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugi
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 
+# Method name -> (the types that it may return, their description for the error message).
 RETURNS: dict[str, tuple[tuple[type, ...], str]] = {
     "pre_enqueue": ((str, NoneType), "None to admit the Pod, or a message"),
     "pre_filter": ((Prepared, Rejection, Skip), "Prepared(state), a Rejection or SKIP"),
@@ -32,7 +33,7 @@ RETURNS: dict[str, tuple[tuple[type, ...], str]] = {
     "pre_bind": ((Generator, NoneType), "None, or a generator of requests"),
     "bind": ((Request, NoneType), "None, or a Request"),
 }
-POINT_OF = {
+EXTENSION_POINT_OF = {
     "pre_enqueue": "preEnqueue",
     "sort_key": "queueSort",
     "pre_filter": "preFilter",
@@ -46,36 +47,40 @@ POINT_OF = {
     "bind": "bind",
     "post_bind": "postBind",
 }
-NORMALIZERS = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")  # ours, and as ports from Go name it
-NOT_FINITE = -(2**62)  # exact in the float64 of cached scores
+NORMALIZERS = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")  # kubesim's name, then those of code ported from Go
+NOT_FINITE = -(2**62)  # replaces a NaN or infinite score; float64, in which scores are cached, represents it exactly
 
 
 class PluginChecks:
-    """Replaces the methods that a plugin's author wrote by checked ones.
+    """Wraps the methods that a plugin's author wrote, on the plugin instance, in functions that check their results.
 
     Attributes:
-        left_range: A raw score was out of range. That is fine on an infeasible row, so the feasible ones must be looked at.
-        warning: That the scores seem to be fractions, or "".
+        saw_out_of_range: Some raw score was out of range. That is allowed on an infeasible row, so ``check_range`` must inspect the
+            feasible rows.
+        warning: The warning that the scores seem to be fractions, or "".
     """
 
     def __init__(self, plugin: Plugin) -> None:
-        self._plugin, self.left_range, self.warning = plugin, False, ""
-        self._lowest, self._highest, self._is_narrow = math.inf, -math.inf, True
-        self._top = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
-        own = vars(plugin)
+        self._plugin = plugin
+        self.saw_out_of_range = False
+        self.warning = ""
+        self._lowest, self._highest = math.inf, -math.inf  # of the float scores so far
+        self._spans_at_most_one = True  # all those scores lie between two neighbouring integers
+        self._raw_score_max = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
+        overrides = vars(plugin)
         for name, (types, expected) in RETURNS.items():
             if _is_custom(type(plugin), name):
-                own[name] = self._typed(name, getattr(plugin, name), types, expected)
+                overrides[name] = self._with_type_check(name, getattr(plugin, name), types, expected)
         if _is_custom(type(plugin), "filter"):
-            own["filter"] = self._codes(plugin.filter)
+            overrides["filter"] = self._with_code_check(plugin.filter)
             if type(plugin).rejection is Plugin.rejection:
-                own["rejection"] = self._no_rejection
-        own["score"] = self._scores(plugin.score)
+                overrides["rejection"] = self._raise_missing_rejection
+        overrides["score"] = self._with_score_check(plugin.score)
 
     def _error(self, method: str, found: str, expected: str) -> PluginError:
         return PluginError(f"the plugin {self._plugin.name}: {method} returned {found}; expected {expected}")
 
-    def _typed(self, name: str, method: Callable[..., Any], types: tuple[type, ...], expected: str) -> Callable[..., Any]:
+    def _with_type_check(self, name: str, method: Callable[..., Any], types: tuple[type, ...], expected: str) -> Callable[..., Any]:
         def checked(*arguments: Any) -> Any:
             result = method(*arguments)
             if not isinstance(result, types) or (type(result) is str and not result):
@@ -84,8 +89,10 @@ class PluginChecks:
 
         return checked
 
-    def _array(self, method: str, result: Any, rows: RowsOrAll, kinds: str, what: str) -> Any:
-        values_K, count = np.asarray(result), self._plugin.table.row_count if rows is None else len(rows)
+    def _as_row_array(self, method: str, result: Any, rows: RowsOrAll, kinds: str, what: str) -> Any:
+        """Return a result as an array with one value per row. ``kinds`` are the numpy dtype kinds that are accepted."""
+        values_K = np.asarray(result)
+        count = self._plugin.table.row_count if rows is None else len(rows)
         if values_K.dtype.kind not in kinds and count:
             raise self._error(method, f"{result!r:.60}", f"an array of {what}")
         if values_K.shape == (count,):
@@ -96,45 +103,45 @@ class PluginChecks:
             raise self._error(method, f"an array of shape {values_K.shape}", f"one value for each of {count} rows (see table.take)")
         return np.full(count, values_K)
 
-    def _codes(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    def _with_code_check(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         def checked(state: Any, rows: RowsOrAll) -> Any:
-            codes_K = self._array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
-            if codes_K.dtype.kind == "f" and (is_broken_K := ~np.isfinite(codes_K) | (codes_K != np.floor(codes_K))).any():
-                raise self._error("filter", str(codes_K[is_broken_K][0]), "whole reason codes or flags, 0 where the Pod fits")
+            codes_K = self._as_row_array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
+            if codes_K.dtype.kind == "f" and (is_invalid_K := ~np.isfinite(codes_K) | (codes_K != np.floor(codes_K))).any():
+                raise self._error("filter", str(codes_K[is_invalid_K][0]), "whole reason codes or flags, 0 where the Pod fits")
             return codes_K
 
         return checked
 
-    def _no_rejection(self, state: Any, code: int) -> Rejection:
+    def _raise_missing_rejection(self, state: Any, code: int) -> Rejection:
         raise self._error(
             "filter", f"{code} or True, which rejects a node", "0 where the Pod fits, and a `rejection` method for other codes"
         )
 
-    def _scores(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    def _with_score_check(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         def checked(state: Any, rows: RowsOrAll) -> Any:
-            scores_K = self._array("score", method(state, rows), rows, "iubf", "numbers")
+            scores_K = self._as_row_array("score", method(state, rows), rows, "iubf", "numbers")
             if scores_K.dtype.kind == "f":
-                scores_K = self._whole(scores_K)
-            if not self.left_range and len(scores_K):
+                scores_K = self._truncated(scores_K)
+            if not self.saw_out_of_range and len(scores_K):
                 values = scores_K.tolist() if len(scores_K) < 16 else (scores_K.min(), scores_K.max())  # a list is quicker for a few
-                self.left_range = min(values) < 0 or max(values) > self._top
+                self.saw_out_of_range = min(values) < 0 or max(values) > self._raw_score_max
             return scores_K
 
         return checked
 
-    def _whole(self, scores_K: Any) -> Any:
-        """Cut to whole numbers, as upstream's int64 does. What is not finite becomes ``NOT_FINITE``, which is out of range."""
+    def _truncated(self, scores_K: Any) -> Any:
+        """Truncate scores to integers, as upstream's int64 does. NaN and infinity become ``NOT_FINITE``, which is out of range."""
         is_finite_K = np.isfinite(scores_K)
-        if self._is_narrow and is_finite_K.any():
-            self._note_scale(scores_K[is_finite_K])
+        if self._spans_at_most_one and is_finite_K.any():
+            self._warn_if_fractional(scores_K[is_finite_K])
         return np.where(is_finite_K, scores_K.astype(np.float64), NOT_FINITE).astype(np.int64)
 
-    def _note_scale(self, scores_K: Any) -> None:
-        """Warn while all scores so far lie between two neighbouring whole numbers: cutting them leaves no difference."""
+    def _warn_if_fractional(self, scores_K: Any) -> None:
+        """Warn if all scores so far lie between two neighbouring integers, since truncation erases their differences."""
         self._lowest, self._highest = min(self._lowest, scores_K.min()), max(self._highest, scores_K.max())
         floor = math.floor(self._lowest)
         if self._highest > floor + 1:
-            self._is_narrow, self.warning = False, ""
+            self._spans_at_most_one, self.warning = False, ""
         elif not self.warning and (scores_K % 1).any() and (floor == 0 or self._lowest < self._highest):
             span = f"scores between {floor} and {floor + 1}"
             self.warning = f"the plugin {self._plugin.name} {span}, but scores are cut to whole numbers; scale them to 100"
@@ -143,27 +150,27 @@ class PluginChecks:
     def check_range(self, raw_F: Ints, scores_F: Ints) -> None:
         """Raise PluginError unless the raw and the normalized scores of the feasible rows are in range."""
         is_custom = self._plugin.normalization is Normalization.CUSTOM
-        if self.left_range and (raw_F == NOT_FINITE).any():
+        if self.saw_out_of_range and (raw_F == NOT_FINITE).any():
             raise self._error("score", "NaN or infinity for a feasible node", "a finite number")
         if is_custom and scores_F.shape != raw_F.shape:
             raise self._error("normalize", f"an array of shape {scores_F.shape}", f"{raw_F.shape}")
-        values_F, top = (scores_F, SCORE_MAX) if is_custom else (raw_F, self._top)
-        if (is_custom or self.left_range) and (wrong := values_F[(values_F < 0) | (values_F > top)]).size:
+        values_F, top = (scores_F, SCORE_MAX) if is_custom else (raw_F, self._raw_score_max)
+        if (is_custom or self.saw_out_of_range) and (wrong := values_F[(values_F < 0) | (values_F > top)]).size:
             expected = "0 to 100" if is_custom else "0 to 100, or a `normalization` that scales larger scores"
             if wrong[0] < 0 and not is_custom:
                 expected = "0 or more, or `normalization = Normalization.CUSTOM` and a `normalize` method"
             raise self._error("normalize" if is_custom else "score", f"{wrong[0]} for a feasible node", expected)
 
 
-def unused_parts(plugin: type[Plugin]) -> Iterator[str]:
+def never_called_warnings(plugin: type[Plugin]) -> Iterator[str]:
     """Yield a message for each part of a plugin's class that the scheduler will never call."""
     is_scalar = issubclass(plugin, ScalarPlugin)
     if not plugin.extends:
         yield "does not run; " + ("define filter_node or score_node" if is_scalar else "name its extension points in `extends`")
         return
-    for point in sorted({*plugin.extends} - {*POINT_OF.values()}):
-        yield f"`extends` has {point!r}; expected {choices(point, list(POINT_OF.values()))}"
-    for method, point in POINT_OF.items():
+    for point in sorted({*plugin.extends} - {*EXTENSION_POINT_OF.values()}):
+        yield f"`extends` has {point!r}; expected {choices(point, list(EXTENSION_POINT_OF.values()))}"
+    for method, point in EXTENSION_POINT_OF.items():
         if point not in plugin.extends and _is_custom(plugin, method):
             advice = f"define {method.removeprefix('pre_')}_node" if is_scalar else f"add {point!r} to `extends`"
             yield f"{method} is never called; {advice}"
@@ -173,4 +180,5 @@ def unused_parts(plugin: type[Plugin]) -> Iterator[str]:
 
 
 def _is_custom(plugin: type[Plugin], method: str) -> bool:
+    """Return whether the plugin has this method and it is defined outside kubesim."""
     return not getattr(getattr(plugin, method, None), "__module__", "kubesim.").startswith("kubesim.")

@@ -30,7 +30,7 @@ from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
-POINTS_OF = {
+EXTENSION_POINTS_OF = {
     "pre_enqueue": ("preEnqueue",),
     "sort_key": ("queueSort",),
     "pre_filter": ("preFilter",),
@@ -46,7 +46,7 @@ POINTS_OF = {
 EVENTS = (NODE_ADD, NODE_ALLOCATABLE, NODE_LABEL, NODE_TAINT, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
 
 
-class _Metadata(dict[str, Any]):
+class _TrackedMetadata(dict[str, Any]):
     """A Pod's metadata that records in ``read`` the keys that a plugin looks up."""
 
     read: set[str]
@@ -94,7 +94,7 @@ class NodeView:
 
     def allocatable(self, resource: str) -> int:
         """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of other resources."""
-        column = self._column(resource)  # a new one may come with another array
+        column = self._column(resource)  # do this first: adding a column may replace the array
         return int(self._table.allocatable_NR[self._row, column])
 
     def free(self, resource: str) -> int:
@@ -103,7 +103,7 @@ class NodeView:
         return int(self._table.allocatable_NR[self._row, column] - self._table.used_NR[self._row, column])
 
     def _column(self, resource: str) -> int:
-        """A node may lack a resource, but a name that none can have would silently read as 0."""
+        """Return a resource's column in the node table. Raise PluginError for an impossible name, which would otherwise read as 0."""
         if (column := self._table.columns.find(resource)) >= 0:
             return column
         if "/" not in resource and not resource.startswith(("hugepages-", "attachable-volumes-")):
@@ -124,13 +124,13 @@ class ScalarPlugin(Plugin):
     def __init_subclass__(cls, **more: Any) -> None:
         super().__init_subclass__(**more)
         defined = {name for owner in cls.__mro__ if owner not in (ScalarPlugin, Plugin, object) for name in vars(owner)}
-        cls.extends = frozenset(point for method, points in POINTS_OF.items() if method in defined for point in points)
+        cls.extends = frozenset(point for method, points in EXTENSION_POINTS_OF.items() if method in defined for point in points)
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         self._codes: dict[str | Rejection, int] = {}  # 1, 2, ... in the order in which the reasons came up
         self._rejections: list[Rejection] = []
-        self._read = {"namespace", "labels", "ownerReferences"}  # the fields of metadata that are in the signature
+        self._signature_fields = {"namespace", "labels", "ownerReferences"}  # the fields of metadata that are in the signature
 
     def filter_node(self, pod: Object, node: NodeView) -> str | Rejection | None:
         """Return None if the Pod fits, else the reason. A string counts as a rejection that preemption may resolve."""
@@ -141,17 +141,21 @@ class ScalarPlugin(Plugin):
         raise NotImplementedError(f"{self.name}: score_node")
 
     def signature(self, pod: PodInfo) -> Hashable:
-        """The spec, namespace, labels, owners and any other metadata that the plugin has read. Override it with less to be faster."""
-        metadata = pod.obj["metadata"]
-        return orjson.dumps((pod.obj["spec"], {key: metadata.get(key) for key in sorted(self._read)}), default=repr)
+        """Return the spec, namespace, labels, owners and any other metadata that the plugin has read.
 
-    def _observed(self, pod: PodInfo) -> Object:
-        metadata = _Metadata(pod.obj["metadata"])
-        metadata.read = self._read
+        Override it to return fewer fields, so that more Pods share cached results.
+        """
+        metadata = pod.obj["metadata"]
+        return orjson.dumps((pod.obj["spec"], {key: metadata.get(key) for key in sorted(self._signature_fields)}), default=repr)
+
+    def _with_read_tracking(self, pod: PodInfo) -> Object:
+        """Return the Pod object with metadata that adds each field that the plugin reads to the signature."""
+        metadata = _TrackedMetadata(pod.obj["metadata"])
+        metadata.read = self._signature_fields
         return {**pod.obj, "metadata": metadata}
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        return Prepared(self._observed(pod))
+        return Prepared(self._with_read_tracking(pod))
 
     def filter(self, state: Object, rows: RowsOrAll) -> Ints:
         return np.array([self.filter_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
@@ -171,7 +175,7 @@ class ScalarPlugin(Plugin):
         return self._rejections[code - 1]
 
     def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Any:
-        return self._observed(pod)
+        return self._with_read_tracking(pod)
 
     def score(self, state: Object, rows: RowsOrAll) -> Ints:
         return np.array([self._raw_score(state, row) for row in self.table.index(rows).tolist()])

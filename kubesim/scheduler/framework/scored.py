@@ -1,6 +1,8 @@
-"""One plugin's scores of the feasible rows in numpy: PreScore, Score and NormalizeScore.
+"""Run PreScore, Score and NormalizeScore of one plugin in numpy, on the feasible nodes.
 
-Dimension key: F feasible rows. Upstream: pkg/scheduler/framework/plugins/helper/normalize_score.go.
+A row is a node's index in the node table. Arrays with the suffix ``_F`` have one entry per feasible row.
+
+Upstream: pkg/scheduler/framework/plugins/helper/normalize_score.go.
 """
 
 from typing import Any
@@ -8,13 +10,13 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, Skip
-from kubesim.scheduler.framework.row_answers import SharedAnswers
+from kubesim.scheduler.framework.row_answers import RowResultCache
 from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 
-def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Ints, cache: SharedAnswers | None = None) -> Ints | None:
-    """Normalized scores, int64 (F,); None when the plugin skips the Pod."""
+def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Ints, cache: RowResultCache | None = None) -> Ints | None:
+    """Return the plugin's normalized scores, int64 (F,), or None if its PreScore skips the Pod."""
     state = plugin.pre_score(pod, feasible_rows) if "preScore" in plugin.extends else None
     if isinstance(state, Skip):
         return None
@@ -39,6 +41,9 @@ def _scaled(plugin: Plugin, state: Any, raw_F: Ints) -> Ints:
 
 
 def normalized(raw_F: Ints, raw_max: int, kind: Normalization) -> Ints:
-    """Upstream's DefaultNormalizeScore: 100 * s / max, reversed 100 - that; with max 0 all 0, reversed all 100."""
+    """Scale scores as upstream's DefaultNormalizeScore does: ``100 * score // max``, or 0 if the maximum is 0.
+
+    With ``Normalization.REVERSED``, return 100 minus that.
+    """
     scaled = SCORE_MAX * raw_F // raw_max if raw_max else np.zeros_like(raw_F)
     return SCORE_MAX - scaled if kind is Normalization.REVERSED else scaled

@@ -1,7 +1,7 @@
 """The binding cycle of an assumed and reserved Pod: Permit, the wait for it, PreBind, Bind and PostBind.
 
-A Pod that no plugin holds is bound at once. Any other stays here until its Permit plugins have decided, or until the conditions of its
-PreBind hold. If a step fails, the plugins unreserve in reverse order and the Pod is forgotten.
+A Pod is bound immediately unless it must wait for its Permit plugins, or for the requests and conditions of a PreBind plugin.
+If any stage fails, Unreserve runs in reverse plugin order and the Pod is removed from the scheduler's cache.
 
 Upstream: pkg/scheduler/schedule_one.go (schedulingCycle, bindingCycle, handleBindingCycleError).
 """
@@ -23,50 +23,50 @@ from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.waiting_pods import WaitingPod
 from kubesim.types import Object
 
-Bound = Callable[[QueuedPod, str], object]  # (Pod, node name)
-Failed = Callable[[QueuedPod, Failure], object]
-ANYTHING = ("", "")  # in place of a resource and a key
+OnBound = Callable[[QueuedPod, str], object]  # (Pod, node name)
+OnFailed = Callable[[QueuedPod, Failure], object]
+ANY_OBJECT = ("", "")  # the (resource, key) under which a condition waits for a change of any object
 
 
 class Sender(Protocol):
-    """Where requests go: an API client, or a direct replay."""
+    """The receiver of the scheduler's requests: an API client, or a trace replay that runs without an apiserver."""
 
     def send(self, request: Request, done: Callable[[Any], Any] | None = None) -> None:
         """Send a request; ``done`` gets the object or the ApiError, now or later."""
 
 
 class Binding:
-    """One Pod between its assumption and its binding."""
+    """The state of one Pod's binding cycle, from when it is assumed until it is bound."""
 
     __slots__ = ("blocked_on", "framework", "info", "node_name", "queued", "row", "since_ns", "steps", "timer")
 
     def __init__(self, queued: QueuedPod, framework: Framework, now_ns: int) -> None:
         self.queued = queued
-        info = self.info = queued.info  # the record that was assumed; the queue may get newer ones
+        info = self.info = queued.info  # the version of the Pod that was assumed; the queue may receive newer ones
         self.framework = framework
         self.node_name = info.node_name
         self.row = info.row
         self.since_ns = now_ns
         self.steps: Generator[Any, Any, tuple[str, Rejection] | None] | None = None
-        self.blocked_on: Until | None = None
-        self.timer = 0  # of the wait for a Permit, or of what a PreBind waits for
+        self.blocked_on: Until | None = None  # the condition that the PreBind generator ``steps`` waits for
+        self.timer = 0  # the id of the timeout of Permit or of ``blocked_on``; 0 if there is none
 
 
 class BindingCycles:
     """The binding cycles of one scheduler. ``bound`` or ``failed`` is called when one ends."""
 
-    def __init__(self, kernel: Kernel, link: Sender, engine: SchedulingEngine, bound: Bound, failed: Failed) -> None:
+    def __init__(self, kernel: Kernel, link: Sender, engine: SchedulingEngine, bound: OnBound, failed: OnFailed) -> None:
         self._kernel = kernel
-        self._link = link
+        self._client = link
         self._engine = engine
         self._on_bound = bound
         self._on_failed = failed
         self._waiting: dict[str, Binding] = {}  # by uid: those in Permit or PreBind
         self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}  # those in a PreBind, by the objects that they wait for
-        engine.waiting.on_settled = self._settled
+        engine.waiting.on_settled = self._on_permit_decided
 
     def begin(self, queued: QueuedPod) -> None:
-        """Take an assumed and reserved Pod as far as it gets now."""
+        """Start the binding cycle of an assumed and reserved Pod, and run it until it must wait."""
         info = queued.info
         framework = self._engine.frameworks[info.facts.scheduler_name]
         binding = Binding(queued, framework, self._kernel.now_ns)
@@ -77,28 +77,28 @@ class BindingCycles:
         if isinstance(outcome, tuple):
             self._undo(binding, "Permit", *outcome)
         elif outcome:
-            self._hold(binding, outcome)
+            self._wait_for_permit(binding, outcome)
         else:
             self._pre_bind(binding, has_waited=False)
 
     # ---- Permit --------------------------------------------------------------------------------------------------------------
 
-    def _hold(self, binding: Binding, plugins: dict[str, int]) -> None:
+    def _wait_for_permit(self, binding: Binding, plugins: dict[str, int]) -> None:
         pod = WaitingPod(binding.info, binding.row, plugins)
         self._waiting[binding.info.uid] = binding
         self._engine.waiting.add(pod)
         # A background timer, so that a cluster becomes idle even if the Pod is never allowed.
-        binding.timer = self._kernel.at(pod.deadline_ns, self._give_up, binding, pod, priority=PRIORITY_STANDING)
+        binding.timer = self._kernel.at(pod.deadline_ns, self._on_permit_timeout, binding, pod, priority=PRIORITY_STANDING)
         self._nominate(binding)
 
-    def _give_up(self, binding: Binding, pod: WaitingPod) -> None:
+    def _on_permit_timeout(self, binding: Binding, pod: WaitingPod) -> None:
         binding.timer = 0
         plugin = min(pod.plugins, key=lambda name: pod.plugins[name])
         waited = format_duration(pod.plugins[plugin] - binding.since_ns)
         self._engine.waiting.reject(binding.info.uid, plugin, f"rejected due to timeout after waiting {waited} at plugin {plugin}")
 
-    def _settled(self, pod: WaitingPod) -> None:
-        """All Permit plugins have allowed the Pod, or one has rejected it."""
+    def _on_permit_decided(self, pod: WaitingPod) -> None:
+        """Continue after all Permit plugins have allowed the Pod, or one has rejected it."""
         binding = self._waiting.pop(pod.info.uid, None)
         if binding is None:
             return
@@ -119,14 +119,14 @@ class BindingCycles:
         if not has_waited:
             self._nominate(binding)
         self._waiting[binding.info.uid] = binding
-        self._advance(binding, None)
+        self._resume_pre_bind(binding, None)
 
-    def _advance(self, binding: Binding, answer: Any) -> None:
+    def _resume_pre_bind(self, binding: Binding, result: Any) -> None:
         """Resume a PreBind until it has to wait, or is done."""
         if self._waiting.get(binding.info.uid) is not binding or binding.steps is None:
             return  # the Pod was deleted meanwhile
         try:
-            step = binding.steps.send(answer)
+            step = binding.steps.send(result)
         except StopIteration as end:
             del self._waiting[binding.info.uid]
             if end.value is not None:
@@ -135,25 +135,25 @@ class BindingCycles:
                 self._bind(binding)
             return
         if isinstance(step, Request):
-            self._link.send(step, partial(self._advance, binding))
+            self._client.send(step, partial(self._resume_pre_bind, binding))
         elif step.holds():
-            self._advance(binding, True)
+            self._resume_pre_bind(binding, True)
         else:
             binding.blocked_on = step
-            for about in step.about or (ANYTHING,):
-                self._blocked.setdefault(about, {})[binding] = None
+            for object_key in step.about or (ANY_OBJECT,):
+                self._blocked.setdefault(object_key, {})[binding] = None
             deadline_ns = self._kernel.now_ns + step.timeout_ns
             binding.timer = self._kernel.at(deadline_ns, self._unblock, binding, False, priority=PRIORITY_STANDING)
 
-    def _unblock(self, binding: Binding, holds: bool) -> None:
-        if not holds:
+    def _unblock(self, binding: Binding, is_met: bool) -> None:
+        if not is_met:
             binding.timer = 0  # it has fired
         self._stop_waiting(binding)
-        self._advance(binding, holds)
+        self._resume_pre_bind(binding, is_met)
 
-    def poke(self, resource: str, key: str) -> None:
+    def on_object_changed(self, resource: str, key: str) -> None:
         """Check the conditions of the PreBinds that wait for a changed object, or for any object."""
-        for binding in (*self._blocked.get((resource, key), ()), *self._blocked.get(ANYTHING, ())):
+        for binding in (*self._blocked.get((resource, key), ()), *self._blocked.get(ANY_OBJECT, ())):
             if binding.blocked_on is not None and binding.blocked_on.holds():
                 self._unblock(binding, True)
 
@@ -162,22 +162,22 @@ class BindingCycles:
         metadata = binding.info.obj["metadata"]
         if (binding.info.obj.get("status") or {}).get("nominatedNodeName") != binding.node_name:
             body: Object = {"metadata": {"uid": binding.info.uid}, "status": {"nominatedNodeName": binding.node_name}}
-            self._link.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
+            self._client.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
 
     # ---- Bind ----------------------------------------------------------------------------------------------------------------
 
     def _bind(self, binding: Binding) -> None:
-        problem = binding.framework.bind_by_extender(binding.info, binding.node_name) if binding.framework.extenders else None
-        if problem:
-            self._undo(binding, "", "", Rejection(ERROR, (problem,)))
+        extender_error = binding.framework.bind_by_extender(binding.info, binding.node_name) if binding.framework.extenders else None
+        if extender_error:
+            self._undo(binding, "", "", Rejection(ERROR, (extender_error,)))
             return
-        if problem == "":  # the watch is going to show it
-            self._bound(binding, "", {})
+        if extender_error == "":  # an extender has bound the Pod, and the watch will report that
+            self._on_bind_response(binding, "", {})
             return
         plugin, request = binding.framework.run_bind(binding.info, binding.row)
-        self._link.send(request, partial(self._bound, binding, plugin))
+        self._client.send(request, partial(self._on_bind_response, binding, plugin))
 
-    def _bound(self, binding: Binding, plugin: str, outcome: Object | ApiError) -> None:
+    def _on_bind_response(self, binding: Binding, plugin: str, outcome: Object | ApiError) -> None:
         if isinstance(outcome, ApiError):
             self._undo(binding, "Bind", plugin, Rejection(ERROR, (outcome.message,)))
             return
@@ -203,8 +203,8 @@ class BindingCycles:
     def fail(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
         """Report that a plugin refused a Pod at an extension point. The Pod is no longer assumed."""
         if rejection.code == ERROR:
-            where = f'running {point} plugin "{plugin}": ' if plugin else ""  # an extender is no plugin
-            self._on_failed(queued, Failure(where + ", ".join(rejection.reasons), (), is_error=True, nominated=""))
+            prefix = f'running {point} plugin "{plugin}": ' if plugin else ""  # an extender's error has no such prefix
+            self._on_failed(queued, Failure(prefix + ", ".join(rejection.reasons), (), is_error=True, nominated=""))
         else:
             self._on_failed(queued, Failure(refusal_message(rejection), (plugin,), nominated=""))
 
@@ -213,8 +213,8 @@ class BindingCycles:
             self._kernel.cancel(binding.timer)
             binding.timer = 0
         if binding.blocked_on is not None:
-            for about in dict.fromkeys(binding.blocked_on.about or (ANYTHING,)):
-                del self._blocked[about][binding]
-                if not self._blocked[about]:
-                    del self._blocked[about]
+            for object_key in dict.fromkeys(binding.blocked_on.about or (ANY_OBJECT,)):
+                del self._blocked[object_key][binding]
+                if not self._blocked[object_key]:
+                    del self._blocked[object_key]
             binding.blocked_on = None

@@ -1,4 +1,4 @@
-"""What changed between two states of an object, as the events that may make a Pod schedulable.
+"""Compare two versions of a Node or Pod, and return the cluster events that may make a pending Pod schedulable.
 
 Upstream: pkg/scheduler/framework/events.go (NodeSchedulingPropertiesChange, PodSchedulingPropertiesChange).
 """
@@ -23,49 +23,49 @@ from kubesim.types import Object
 
 def node_changes(old: Object, new: Object) -> list[ClusterEvent]:
     """The events of a changed node, in upstream's order. An unchanged part costs only an identity test."""
-    found = []
+    events = []
     old_status, new_status = old.get("status") or {}, new.get("status") or {}
     if _differ(old_status, new_status, "allocatable"):
-        found.append(NODE_ALLOCATABLE)
+        events.append(NODE_ALLOCATABLE)
     if _differ(old["metadata"], new["metadata"], "labels"):
-        found.append(NODE_LABEL)
+        events.append(NODE_LABEL)
     old_spec, new_spec = old.get("spec") or {}, new.get("spec") or {}
     if old_spec is not new_spec and (
         _differ(old_spec, new_spec, "taints") or bool(old_spec.get("unschedulable")) != bool(new_spec.get("unschedulable"))
     ):
-        found.append(NODE_TAINT)
+        events.append(NODE_TAINT)
     if old_status is not new_status and _conditions(old_status) != _conditions(new_status):
-        found.append(NODE_CONDITION)
-    return found
+        events.append(NODE_CONDITION)
+    return events
 
 
 def assigned_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
     """The events of an updated bound Pod that may make another Pod schedulable."""
-    found = []
+    events = []
     if _differ(old["metadata"], new["metadata"], "labels"):
-        found.append(ASSIGNED_POD_LABEL)
+        events.append(ASSIGNED_POD_LABEL)
     if _scaled_down(old, new):
-        found.append(ASSIGNED_POD_SCALE_DOWN)
-    return found
+        events.append(ASSIGNED_POD_SCALE_DOWN)
+    return events
 
 
 def waiting_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
     """The events of an update of a Pod in the queue."""
-    found = []
+    events = []
     if _differ(old["metadata"], new["metadata"], "labels"):
-        found.append(POD_LABEL)
+        events.append(POD_LABEL)
     if _differ(old.get("status") or {}, new.get("status") or {}, "resourceClaimStatuses"):
-        found.append(POD_CLAIMS)
+        events.append(POD_CLAIMS)
     old_spec, new_spec = old["spec"], new["spec"]
     if old_spec is new_spec:
-        return found
+        return events
     if _scaled_down(old, new):
-        found.append(POD_SCALE_DOWN)
+        events.append(POD_SCALE_DOWN)
     if old_spec.get("schedulingGates") and not new_spec.get("schedulingGates"):
-        found.append(POD_GATES_ELIMINATED)
+        events.append(POD_GATES_ELIMINATED)
     if _differ(old_spec, new_spec, "tolerations"):
-        found.append(POD_TOLERATION)
-    return found
+        events.append(POD_TOLERATION)
+    return events
 
 
 def _differ(old: Object, new: Object, field: str) -> bool:
@@ -83,5 +83,5 @@ def _scaled_down(old: Object, new: Object) -> bool:
     before, after = old["spec"], new["spec"]
     if before is after or all(before.get(part) is after.get(part) for part in ("containers", "initContainers", "resources")):
         return False
-    was, now = requests_of(before).real, requests_of(after).real
-    return any(now.get(name, 0) < amount for name, amount in was.items())
+    old_requests, new_requests = requests_of(before).real, requests_of(after).real
+    return any(new_requests.get(name, 0) < amount for name, amount in old_requests.items())

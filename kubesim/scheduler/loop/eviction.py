@@ -1,4 +1,4 @@
-"""The requests of a preemption: mark and delete each victim, and clear the nominations of lower priority on the node.
+"""Build the API requests of a preemption: mark and delete each victim, and clear the nominated node of lower-priority Pods.
 
 Upstream: pkg/scheduler/framework/preemption/executor.go (prepareCandidate, PreemptPod).
 """
@@ -11,8 +11,8 @@ from kubesim.types import Object
 REASON = "PreemptionByScheduler"
 
 
-def evictions(preemptor: PodInfo, victim: PodInfo, now_ns: int) -> tuple[Request, ...]:
-    """The requests that end a victim: its condition, then its deletion. There are none for a terminating Pod."""
+def eviction_requests(preemptor: PodInfo, victim: PodInfo, now_ns: int) -> tuple[Request, ...]:
+    """Return the requests that set a victim's DisruptionTarget condition and delete it; none if it is already terminating."""
     if victim.is_terminating:
         return ()
     metadata = victim.obj["metadata"]
@@ -39,7 +39,7 @@ def preempted_message(preemptor: PodInfo, node_name: str) -> str:
     return f"Preempted by pod {preemptor.uid} on node {node_name}"
 
 
-def nomination_cleared(pod: PodInfo) -> Request:
+def clear_nomination_request(pod: PodInfo) -> Request:
     """The request that clears a Pod's nominated node."""
     body: Object = {"metadata": {"uid": pod.uid}, "status": {"nominatedNodeName": None}}
     return patch("pods", pod.namespace, pod.obj["metadata"]["name"], body, "strategic", "status")

@@ -11,7 +11,7 @@ from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
-from kubesim.scheduler.loop.eviction import evictions, nomination_cleared, preempted_message
+from kubesim.scheduler.loop.eviction import clear_nomination_request, eviction_requests, preempted_message
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
@@ -24,7 +24,7 @@ class ApiPublisher(Publisher):
 
     def __init__(self, kernel: Kernel, link: Link) -> None:
         self._kernel = kernel
-        self._link = link
+        self._client = link
         self.recorders: dict[str, SeriesRecorder] = {}
 
     def bound(self, info: PodInfo, node_name: str) -> None:
@@ -43,30 +43,30 @@ class ApiPublisher(Publisher):
 
     def clear_nomination(self, info: PodInfo) -> None:
         """Remove the nominated node from a Pod's status."""
-        self._link.send(nomination_cleared(info))
+        self._client.send(clear_nomination_request(info))
 
     def evict(self, preemptor: PodInfo, victim: PodInfo, node_name: str) -> None:
         """Mark and delete a victim, and record the Event Preempted."""
-        for request in evictions(preemptor, victim, self._kernel.now_ns):
-            self._link.send(request)
+        for request in eviction_requests(preemptor, victim, self._kernel.now_ns):
+            self._client.send(request)
         self._recorder(preemptor).event(victim.obj, "Normal", "Preempted", preempted_message(preemptor, node_name), "Preempting")
 
     def _patch_status(self, info: PodInfo, failure: Failure) -> None:
         status: Object = {}
-        known = get_condition(info.obj, "PodScheduled")
-        if known is None or (known["status"], known.get("reason"), known.get("message")) != (FALSE, failure.reason, failure.message):
-            status["conditions"] = [self._condition(info, known, failure)]
+        old = get_condition(info.obj, "PodScheduled")
+        if old is None or (old["status"], old.get("reason"), old.get("message")) != (FALSE, failure.reason, failure.message):
+            status["conditions"] = [self._condition(info, old, failure)]
         if failure.nominated is not None and failure.nominated != info.nominated_node:
             status["nominatedNodeName"] = failure.nominated or None
         if status:
             metadata = info.obj["metadata"]
             body = {"metadata": {"uid": info.uid}, "status": status}
-            self._link.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
+            self._client.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
 
-    def _condition(self, info: PodInfo, known: Object | None, failure: Failure) -> Object:
+    def _condition(self, info: PodInfo, old: Object | None, failure: Failure) -> Object:
         time = format_time(self._kernel.now_ns)
-        if known is not None and known["status"] == FALSE:
-            time = known.get("lastTransitionTime", time)
+        if old is not None and old["status"] == FALSE:
+            time = old.get("lastTransitionTime", time)
         condition: Object = {"type": "PodScheduled"}
         generation = info.obj["metadata"].get("generation")
         if generation:

@@ -1,9 +1,10 @@
-"""The scheduling loop that a cluster and a direct replay share: pop a Pod, choose a node, then bind or requeue the Pod.
+"""The scheduling loop: pop a Pod from the queue, choose a node, then bind or requeue the Pod.
 
-``Batches`` pops. The compiled cycle decides about simple Pods, and this module asks the engine about all others. Either way, ``Outcomes``
-assumes, reserves or rejects the Pod, and a ``Publisher`` makes that visible. A subclass feeds the loop with changes.
+A subclass feeds the loop with changes: ``Scheduler`` in a cluster, or a trace replay that runs without an apiserver. The compiled
+``Batches`` pops the Pods and decides the simple cases itself; for all others it calls ``_attempt``, which uses the engine. ``Outcomes``
+then assumes, reserves or rejects the Pod, and a ``Publisher`` reports the result.
 
-A cycle takes ``cycle_ns`` of virtual time. With 0, a batch of Pods is decided in one instant.
+A cycle takes ``cycle_ns`` of virtual time. With 0, a whole batch of Pods is decided at one instant.
 
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """
@@ -21,7 +22,7 @@ from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, NODE_ADD, 
 from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.loop.binding_cycle import BindingCycles, Sender
 from kubesim.scheduler.loop.changes import node_changes
-from kubesim.scheduler.loop.gang_cycle import GangTrial, missing_count
+from kubesim.scheduler.loop.gang_cycle import GangTrial, missing_member_count
 from kubesim.scheduler.plugins.priority_sort import PrioritySort
 from kubesim.scheduler.queue.hints import Hints
 from kubesim.scheduler.queue.queued_pod import GONE, QueuedPod
@@ -37,17 +38,17 @@ class SchedulingLoop:
 
     Args:
         kernel: The event loop.
-        link: Takes the requests of binding cycles and of PostFilter plugins.
-        publisher: Makes outcomes visible.
-        config: By default, upstream's.
+        link: The API client for the requests of binding cycles and of PostFilter plugins.
+        publisher: Reports bindings, failures and evictions, for example as Events.
+        config: The settings; by default upstream's profile.
         plugins: Custom plugin classes.
         transport: The transport of extenders.
         name: Names the random stream that breaks ties.
-        has_whole_gangs: All Pods of a gang are created, bound and ended together, so no plugin needs to count them.
+        has_whole_gangs: All Pods of a gang (a PodGroup) are created, bound and ended together, so no plugin needs to count them.
 
     Attributes:
-        held (QueuedPod | None): The popped Pod that awaits ``resume``, while the loop ``pauses``.
-        on_hold (Callable): Called when a Pod has become ``held``. By default it stops the kernel.
+        held (QueuedPod | None): While ``pauses`` is set, the popped Pod for which external code may choose a node with ``resume``.
+        on_hold (Callable): Called after ``held`` is set. By default it stops the event loop.
     """
 
     def __init__(
@@ -68,11 +69,11 @@ class SchedulingLoop:
         )
         self.config = engine.config
         self._has_whole_gangs = has_whole_gangs
-        # When a cycle takes time, futile attempts delay other Pods, so none can be skipped.
+        # The screen skips retries that are certain to fail. If a cycle takes time, those retries delay other Pods, so they must run.
         self.screen = Screen(engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
         self.queue = self._new_queue()
         engine.gangs.activate = self.queue.activate
-        self.bindings = BindingCycles(kernel, link, engine, self._bound, self._unbound)
+        self.bindings = BindingCycles(kernel, link, engine, self._on_bound, self._on_binding_failed)
         self.outcomes = Outcomes(kernel, self.queue, engine.assumptions, publisher, self.bindings)
         cycles = {} if self.config.cycle_ns else {name: placer.compiled for name, placer in engine.placers.items()}
         whole_gangs = engine.gangs if has_whole_gangs else None
@@ -83,7 +84,8 @@ class SchedulingLoop:
 
     def _new_queue(self) -> SchedulingQueue:
         frameworks = self.engine.frameworks.values()
-        hints = self._hints() if any(framework.custom for framework in frameworks) else self._hints  # a bad plugin fails now
+        # Hints are collected lazily, except with custom plugins, so that an error in one of those is raised now.
+        hints = self._hints() if any(framework.custom for framework in frameworks) else self._hints
         sort = next(iter(frameworks)).queue_sort  # all profiles have the same
         sort_key = None if sort is None or type(sort) is PrioritySort else sort.sort_key
         backlog = None if self.screen is None else self.screen.backlog
@@ -112,7 +114,7 @@ class SchedulingLoop:
 
     @property
     def pauses(self) -> bool:
-        """Whether each Pod that leaves the queue is ``held``, with its gang, until ``resume``."""
+        """Whether the loop stops at each popped Pod, stores it in ``held``, and waits for ``resume``."""
         return self.batches.pauses
 
     @pauses.setter
@@ -122,7 +124,7 @@ class SchedulingLoop:
     # ---- changes -------------------------------------------------------------------------------------------------------------
 
     def node_changed(self, old: Object | None, new: Object | None) -> None:
-        """Take in a node that was added, updated or deleted."""
+        """Handle the creation, update or deletion of a node."""
         if new is None:
             assert old is not None
             self.engine.remove_node(old["metadata"]["name"])
@@ -131,17 +133,17 @@ class SchedulingLoop:
         self.engine.add_node(new)
         for event in (NODE_ADD,) if old is None else node_changes(old, new):
             self.happened(event, old, new)
-        if old is None and self.engine.table.node_count == 1:  # the back-off without nodes was a background timer
+        if old is None and self.engine.table.node_count == 1:  # without nodes, back-off used a timer that idle detection ignores
             self.batches.set_timer()
 
     def pending_removed(self, info: PodInfo) -> None:
-        """Take in the deletion of a Pod without a node."""
+        """Handle the deletion of a Pod that has no node."""
         engine = self.engine
         self.bindings.drop(info.uid)
         self.queue.remove(info.uid)
         engine.nominator.remove(info.uid)
-        if info.facts.group:  # its gang may have been parked behind it
-            engine.gangs.lost(info)
+        if info.facts.group:  # the rest of its gang may be waiting for this Pod's retry
+            engine.gangs.remove_member(info)
             self.queue.activate(engine.gangs.members(info.namespace, info.facts.group))
             self.wakeup.set()
         assumed = engine.cache.remove(info.uid)
@@ -149,14 +151,14 @@ class SchedulingLoop:
             self.happened(ASSIGNED_POD_DELETE, assumed.obj, None)
 
     def happened(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
-        """Pass an event to the queue, and wake up if that moved a Pod."""
+        """Pass a cluster event to the queue, and wake the loop if that requeued a Pod."""
         if self.queue.event(event, old, new, self.kernel.now_ns):
             self.wakeup.set()
 
     # ---- the Python cycle ----------------------------------------------------------------------------------------------------
 
     def _attempt(self, queued: QueuedPod, count_max: int) -> int:
-        """Decide about a popped Pod, with its gang or the equal Pods behind it; return how many Pods that were."""
+        """Schedule a popped Pod, together with its gang or with identical Pods that follow it. Return the number of Pods handled."""
         if self.batches.pauses:
             self.held, self.batches.is_busy = queued, True
             self.on_hold()
@@ -182,7 +184,10 @@ class SchedulingLoop:
         return [queued.info for queued in members if queued is not None]
 
     def resume(self, node_names: Sequence[str] | None) -> None:
-        """Bind each of the ``held_pods`` to its node, which can take it, or with None decide as usual. Then go on."""
+        """Continue the paused loop. Bind each of the ``held_pods`` to its entry in ``node_names``, or with None schedule them as usual.
+
+        The caller must have checked that the Pods fit on those nodes.
+        """
         queued = self.held
         assert queued is not None
         if missing := self._gang_size(queued.info):
@@ -199,7 +204,7 @@ class SchedulingLoop:
         self.batches.run()
 
     def _decide_run(self, run: list[QueuedPod]) -> None:
-        """Decide about Pods that no plugin can tell apart, many at once where the engine can."""
+        """Schedule consecutive Pods that no plugin can tell apart, as a batch where the engine can."""
         while run:
             infos = [queued.info for queued in run]
             count = self.engine.place_run(infos)
@@ -239,7 +244,7 @@ class SchedulingLoop:
 
     def _failure_of(self, decision: ScheduleResult) -> Failure:
         if decision.result == FAILED:
-            awaited = decision.awaits if self.config.backlog == SCREENED else ()
+            awaited = decision.awaited_plugins if self.config.backlog == SCREENED else ()
             return Failure(decision.message, awaited, is_error=True, nominated="")
         failure = Failure(decision.message, decision.unschedulable_plugins)
         outcome = decision.post_filter
@@ -252,11 +257,11 @@ class SchedulingLoop:
 
     # ---- the ends of binding cycles ------------------------------------------------------------------------------------------
 
-    def _bound(self, queued: QueuedPod, node_name: str) -> None:
+    def _on_bound(self, queued: QueuedPod, node_name: str) -> None:
         self.outcomes.bound(queued, node_name)
 
-    def _unbound(self, queued: QueuedPod, failure: Failure) -> None:
-        """An assumption was undone. That frees room for all other Pods."""
+    def _on_binding_failed(self, queued: QueuedPod, failure: Failure) -> None:
+        """Requeue a Pod whose binding cycle failed. It no longer occupies its node, which may make other Pods schedulable."""
         self.outcomes.reject(queued, failure)
         if self.queue.event(ASSIGNED_POD_DELETE, queued.info.obj, None, self.kernel.now_ns, but=queued.info.uid):
             self.wakeup.set()
@@ -268,7 +273,7 @@ class SchedulingLoop:
         """How many Pods must be placed together with this one, itself included; 0 if it is placed alone."""
         if not info.facts.group or info.is_terminating:
             return 0
-        missing = len(self.engine.gangs.of(info).members) if self._has_whole_gangs else missing_count(self.engine, info)
+        missing = len(self.engine.gangs.of(info).members) if self._has_whole_gangs else missing_member_count(self.engine, info)
         return missing if missing > 1 else 0
 
     def _resume_gang(self, popped: QueuedPod, missing: int, node_names: Sequence[str] | None) -> None:
@@ -277,12 +282,13 @@ class SchedulingLoop:
         if node_names is None:
             self._attempt_gang(popped, missing)
         for info, node_name in zip(infos, node_names or ()):
-            if (queued := popped if info.uid == popped.info.uid else self.queue.take(info.uid)) is not None:
+            queued = popped if info.uid == popped.info.uid else self.queue.take(info.uid)
+            if queued is not None:
                 self.outcomes.bind(queued, node_name)
         self.batches.run()
 
     def _attempt_gang(self, popped: QueuedPod, missing: int) -> int:
-        """Decide about all pending Pods of a gang in one cycle: ``missing`` of them get a node, or none does."""
+        """Schedule all pending Pods of a gang in one cycle: at least ``missing`` of them get a node, or none does. Return their number."""
         uids = self.engine.gangs.members(popped.info.namespace, popped.info.facts.group)
         taken = [popped if uid == popped.info.uid else self.queue.take(uid) for uid in uids]
         members = [queued for queued in taken if queued is not None]
@@ -290,15 +296,18 @@ class SchedulingLoop:
         if not trial.fits_now:
             self._reject_gang(members, trial)
             return len(members)
-        for queued, place in trial.places.items():
-            self.outcomes.bind(queued, place.node_name)
+        for queued, placement in trial.placements.items():
+            self.outcomes.bind(queued, placement.node_name)
         for queued in members:
-            if queued not in trial.places:
+            if queued not in trial.placements:
                 self._apply(queued, self._decide(queued))
         return len(members)
 
     def _reject_gang(self, members: list[QueuedPod], trial: GangTrial) -> None:
-        """One Pod waits in the queue for the whole gang. If preemption makes room for enough of them, those are nominated."""
+        """Requeue one member on behalf of the whole gang, and park the others until it is retried.
+
+        If preemption makes room for enough members, nominate them and evict the victims.
+        """
         leader, decision = trial.rejection()
         self.queue.fail(leader, decision.unschedulable_plugins, self.kernel.now_ns, trial.copies)
         for queued in members:
@@ -308,5 +317,5 @@ class SchedulingLoop:
             if nominated == "":
                 self.engine.nominator.remove(queued.info.uid)
             self.outcomes.report(queued, Failure(decision.message, decision.unschedulable_plugins, decision.result == FAILED, nominated))
-        for queued, place in trial.places.items():
-            self.outcomes.preempt(queued.info, place.node_name, tuple(place.victims))
+        for queued, placement in trial.placements.items():
+            self.outcomes.preempt(queued.info, placement.node_name, tuple(placement.victims))

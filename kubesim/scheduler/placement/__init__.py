@@ -1,1 +1,1 @@
-"""The compiled cycle: a Pod becomes filter and score steps, which run over all nodes."""
+"""The fast way to choose a node: translate a Pod into compiled filter and score steps, and run them over all nodes."""

@@ -1,4 +1,8 @@
-"""Describe a profile to the compiled cycle (``_core/scheduler/cycle.pyx``), which decides about simple Pods without calling a plugin."""
+"""Give the compiled scheduling cycle (``_core/scheduler/cycle.pyx``) what it needs from a profile, so that it calls no plugin per Pod.
+
+That cycle handles *simple* Pods: those that only node rules, resource requests, shared GPUs and nominated Pods can keep off a node. A Pod's
+node rules are its tolerations, ``nodeSelector`` and node affinity.
+"""
 
 from collections.abc import Callable
 from functools import cached_property
@@ -12,24 +16,24 @@ from kubesim.scheduler.framework.contract import PostFilterResult
 from kubesim.scheduler.framework.diagnosis import histogram_of
 from kubesim.scheduler.plugins.default_preemption import NOT_HELPFUL, DefaultPreemption
 from kubesim.scheduler.plugins.dynamic_resources import NOTHING_TO_DEALLOCATE, DynamicResources
-from kubesim.scheduler.plugins.gpu_devices import NO_ROOM, GpuDevices
+from kubesim.scheduler.plugins.gpu_devices import NO_FREE_GPU, GpuDevices
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate
 from kubesim.scheduler.preemption.dry_runs import Preemption
 from kubesim.scheduler.runtime.decision import UNSCHEDULABLE, ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.runtime.node_verdicts import BY_RULES, NodeVerdicts
+from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS, NodeVerdicts
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-ADDING_CONSTRAINTS = ("PodTopologySpread", "NodeAffinity")  # by their arguments
-REASONS = (NO_ROOM.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0])
+CONSTRAINT_ADDING_PLUGINS = ("PodTopologySpread", "NodeAffinity")  # the arguments of these plugins can add constraints to every Pod
+REASONS = (NO_FREE_GPU.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0])
 
 
 class CycleSource:
-    """Answers the compiled cycle's questions, each once for a set of node rules and a state of the nodes.
+    """The compiled cycle's view of one profile. The cycle caches most results per set of node rules, until a node changes.
 
     Attributes:
-        fixed_plan: Returns the steps for all Pods with one Pod's node rules, or None if they depend on more.
+        fixed_plan: A function that returns the steps for all Pods with a given Pod's node rules, or None if the steps depend on more.
     """
 
     def __init__(self, framework: Framework, stream: Stream | None, fixed_plan: Callable[[PodInfo], FixedPlan | None]) -> None:
@@ -39,19 +43,25 @@ class CycleSource:
 
     @cached_property
     def _fit(self) -> NodeResourcesFit | None:
-        """NodeResourcesFit, if only the node rules precede it and only GpuDevices follows it."""
+        """The NodeResourcesFit plugin if the compiled cycle supports this profile, else None.
+
+        Only the filters of node rules may precede NodeResourcesFit, and only GpuDevices may follow it.
+        """
         framework = self._framework
         active = framework.plugins_with(0)
-        rest = [plugin for plugin in active.filter if type(plugin) not in BY_RULES]
-        if not rest or type(fit := rest[0]) is not NodeResourcesFit or active.filter[-len(rest) :] != rest:
+        other_filters = [plugin for plugin in active.filter if type(plugin) not in NODE_RULE_PLUGINS]
+        if not other_filters:
             return None
-        if any(plugin is not framework.gpu_devices for plugin in rest[1:]) or not set(active.pre_filter) <= set(active.filter):
+        fit = other_filters[0]
+        if type(fit) is not NodeResourcesFit or active.filter[-len(other_filters) :] != other_filters:
             return None
-        if any(plugin.arguments for plugin in framework.plugins if plugin.name in ADDING_CONSTRAINTS):
+        if any(plugin is not framework.gpu_devices for plugin in other_filters[1:]) or not set(active.pre_filter) <= set(active.filter):
             return None
-        return fit if self._has_plain_post_filter() else None
+        if any(plugin.arguments for plugin in framework.plugins if plugin.name in CONSTRAINT_ADDING_PLUGINS):
+            return None
+        return fit if self._has_only_known_post_filters() else None
 
-    def _has_plain_post_filter(self) -> bool:
+    def _has_only_known_post_filters(self) -> bool:
         framework = self._framework
         return all(
             type(plugin) is DefaultPreemption or (type(plugin) is DynamicResources and plugin in framework.pre_filter)
@@ -59,7 +69,7 @@ class CycleSource:
         )
 
     def mask(self, pod: PodInfo) -> NodeVerdicts | None:
-        """Return the nodes that a Pod's node rules allow; None unless only amounts and shared GPUs decide among them."""
+        """Return the nodes that a Pod's node rules allow, or None if the compiled cycle does not support the profile or these rules."""
         if self._fit is None or pod.facts.node_rules.names_nodes:
             return None
         return self._framework.verdicts.of(pod)
@@ -70,7 +80,7 @@ class CycleSource:
         return self._fit.without_ignored(self._framework.table.demand(pod.facts))
 
     def wording(self, pod: PodInfo) -> Wording:
-        """Return the words for the rejections of a Pod that has a ``mask``."""
+        """Return the builder of the FailedScheduling message for a Pod that has a ``mask``."""
         rejections = list(self._framework.verdicts.of(pod).rejections())
         histogram = histogram_of((rejection, count) for _, rejection, count in rejections)
         plugins = {plugin for plugin, _, _ in rejections}
@@ -86,7 +96,7 @@ class CycleSource:
 
 
 def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> ScheduleResult:
-    """Return a failure of the compiled cycle as a decision. It has no diagnosis, and no candidates but the chosen one."""
+    """Convert a failure of the compiled cycle to a ``ScheduleResult``. It has no diagnosis, and only the chosen preemption candidate."""
     decision = ScheduleResult(pod, UNSCHEDULABLE, message=failure.message)
     decision.unschedulable_plugins = failure.plugins
     if failure.nominated:

@@ -1,6 +1,9 @@
-"""Choose a node for a Pod: run its plan, with nominated Pods and sampling between the filters and the scores.
+"""Choose a node for a Pod: run the filters, account for nominated Pods, sample the feasible nodes, and score them.
 
-Dimension key: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go (schedulePod).
+The filters and scores are the compiled steps of the Pod's ``Plan`` (plan.py). A ``Scan`` applies them to an array with one total score per
+row (a node's index in the node table), in which -inf marks an infeasible row.
+
+Array suffixes: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go (schedulePod).
 """
 
 from collections.abc import Callable
@@ -25,14 +28,16 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class Placer:
-    """Chooses nodes for one profile, and changes nothing. ``stream`` breaks ties; ``percentage`` of the nodes are sampled.
+    """Chooses nodes for one profile without assuming Pods on them. ``stream`` breaks ties, and ``percentage`` is
+    ``percentageOfNodesToScore``.
 
     Attributes:
-        compiled: The cycle of simple Pods. Every method tries it first.
-        scan: The scratch space of a cycle.
+        compiled: The fast path, which is tried first. It handles Pods that have no constraints other than resources, tolerations and node
+            selectors.
+        scan: The totals of the current cycle.
     """
 
-    is_portable = False  # use the fallback kernels on any processor
+    is_portable = False  # if true, use the portable C kernels instead of the processor-specific ones
 
     def __init__(
         self,
@@ -66,35 +71,37 @@ class Placer:
         if row != UNDECIDED:
             return row
         has_nominations = bool(self._nominations.nominator)
-        if pod.facts.node_rules.names_nodes and not has_nominations and (row := self._framework.only_row(pod)) >= 0:
-            if self._percentage != ALL:
-                self._sampler.restart()
-            return row
+        if pod.facts.node_rules.names_nodes and not has_nominations:  # as in a DaemonSet, the Pod may allow only one node
+            row = self._framework.only_row(pod)
+            if row >= 0:
+                if self._percentage != ALL:
+                    self._sampler.restart()
+                return row
         plan = self._filter(pod)
         if has_nominations:
-            self._close_nominated(pod)
+            self._filter_by_nominated_pods(pod)
         if self._percentage != ALL:
             self.scan.apply(self._sampling(plan))
-        if plan.scores or plan.late:
+        if plan.scores or plan.python_scores:
             self._score(pod, plan)
         return self.scan.select()
 
-    def _close_nominated(self, pod: PodInfo) -> None:
+    def _filter_by_nominated_pods(self, pod: PodInfo) -> None:
         step = self.compiled.filter_step(pod)
         if step is None:
-            self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
+            self._nominations.mark_infeasible(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
         else:
             self.scan.apply((step,))
 
     def fits(self, pod: PodInfo, node_name: str) -> bool:
-        """Return whether one node takes the Pod, beside those that are nominated to it."""
-        answer = self.compiled.fits(pod, self._table.find(node_name))
-        if answer == UNDECIDED:
+        """Return whether the Pod fits on one node, counting the Pods that are nominated to that node."""
+        result = self.compiled.fits(pod, self._table.find(node_name))
+        if result == UNDECIDED:
             return self._nominations.fits(self._states.of(self._framework, pod), pod, node_name)
-        return bool(answer)
+        return bool(result)
 
     def rejection(self, pod: PodInfo) -> ScheduleResult | None:
-        """Return the decision about a simple Pod that fits nowhere, without a diagnosis; None for any other Pod."""
+        """Return the result, without a diagnosis, for a Pod that the fast path finds unschedulable; None for any other Pod."""
         failure = self.compiled.reject(pod)
         return None if failure is None else as_decision(pod, failure, self._framework)
 
@@ -105,16 +112,17 @@ class Placer:
             return feasible_N
         self._filter(pod)
         if self._nominations.nominator:
-            self._close_nominated(pod)
+            self._filter_by_nominated_pods(pod)
         return self.scan.totals_N[: self._table.row_count] > -np.inf
 
     def place(self, pods: list[PodInfo], assume: Callable[[PodInfo, int], object]) -> int:
-        """Choose rows for equal Pods in turn, and call ``assume`` with each; return how many got one.
+        """Choose a row for each of these identical Pods in order, and call ``assume`` with it. Return how many Pods were placed.
 
-        Only for Pods that change nothing but amounts and Pod counts, under built-in plugins, and without nominated Pods.
+        The profile must have only built-in plugins, no Pod may be nominated, and placing a Pod must change only resource totals and Pod
+        counts.
         """
         plan = self._planner.plan(pods[0])
-        if plan is None or plan.late:
+        if plan is None or plan.python_scores:
             return 0
         demand, fitted = self._demands(pods[0])
         return self.scan.place(demand, fitted, plan.filters + self._sampling(plan), plan.scores, pods, assume)
@@ -127,14 +135,17 @@ class Placer:
         return FixedPlan(self.scan, plan.filters, self._sampling(plan) + plan.scores, self._percentage != ALL)
 
     def _demands(self, pod: PodInfo) -> tuple[Demand, Demand | None]:
-        """What the Pod takes, and what of it must fit. Also makes the scan match the table."""
+        """Return the Pod's requests, and the part of them that NodeResourcesFit checks. Also replace the scan if the table has grown."""
         if self._layout != self._table.layout:
             self._new_scan()
         demand, fit = pod.facts.demand or self._table.demand(pod.facts), self._planner.fit
         return demand, None if fit is None else fit.without_ignored(demand)
 
     def _filter(self, pod: PodInfo) -> Plan:
-        """Begin the scan and close the infeasible rows. Without a plan, or with huge amounts, the numpy plugins do the whole cycle."""
+        """Start the scan, mark the infeasible rows, and return the plan.
+
+        If the Pod has no plan, or the amounts are too large for the compiled code, the numpy plugins run the whole cycle.
+        """
         demand, fitted = self._demands(pod)
         plan = self._planner.plan(pod)
         if plan is not None and self.scan.start(demand, fitted):
@@ -145,7 +156,7 @@ class Placer:
             raise failure
         self.scan.start_with(state.diagnosis().feasible_rows())
         plan = Plan((), (), state.node_names)
-        plan.late = tuple(self._framework.score)
+        plan.python_scores = tuple(self._framework.score)
         return plan
 
     def _sampling(self, plan: Plan) -> tuple[Step, ...]:
@@ -153,8 +164,8 @@ class Placer:
 
     def _score(self, pod: PodInfo, plan: Plan) -> None:
         self.scan.apply(plan.scores)
-        if plan.late and len(feasible := self._feasible_rows()) > 1:
-            for plugin in plan.late:
+        if plan.python_scores and len(feasible := self._feasible_rows()) > 1:
+            for plugin in plan.python_scores:
                 scores_F = scores_of(plugin, pod, feasible, self._framework.answers)
                 if scores_F is not None:
                     self.scan.totals_N[feasible] += scores_F * self._framework.weights[plugin.name]
@@ -163,9 +174,9 @@ class Placer:
         return np.flatnonzero(self.scan.totals_N > -np.inf)
 
     def check(self, pod: PodInfo) -> None:
-        """Compare the Pod's feasible rows and totals with those of the numpy plugins. Raises AssertionError. O(N) and more."""
+        """Compare the Pod's feasible rows and totals with those of the numpy plugins. Raises AssertionError. At least O(N)."""
         self._score(pod, self._filter(pod))
-        reference = SignatureState(self._framework, pod, is_plain=True)
+        reference = SignatureState(self._framework, pod, bypasses_caches=True)
         feasible = reference.diagnosis().feasible_rows()
         assert self._feasible_rows().tolist() == feasible.tolist(), f"{pod}: feasible {self._feasible_rows()}, expected {feasible}"
         offsets_F = self.scan.totals_N[feasible] - sum(scores_N[feasible] for scores_N in reference.scores().values())

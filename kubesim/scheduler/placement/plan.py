@@ -1,12 +1,12 @@
-"""Translate a Pod into the steps of a compiled cycle (``_core/scheduler``), without O(nodes) work where its parts were seen before.
+"""Translate a Pod into a plan: the filter and score steps that the compiled cycle (``_core/scheduler``) runs over all nodes.
 
-A plugin takes part in one of four ways:
+Steps are cached, so a Pod that resembles an earlier one needs no O(nodes) work here. A plugin takes part in one of four ways:
 
-1. NodeResourcesFit and NodeResourcesBalancedAllocation are the fused resource pass.
-2. The plugins that read only ``NodeRules`` give steps that are kept per set of rules (``node_verdicts``).
-3. A plugin with ``group_filters`` or ``group_scores`` gives its own steps, over sparse counts and cached domains. Those of spreading,
-   Pod affinity and images are cached per Pod template.
-4. Any other plugin is called through its numpy methods, and its cached results become a mask or an addend.
+1. NodeResourcesFit and NodeResourcesBalancedAllocation are fused into one loop over the nodes, the resource pass.
+2. The plugins that read only node rules (tolerations, ``nodeSelector``, node affinity) give steps that are cached per set of rules.
+3. A plugin with ``group_filters`` or ``group_scores`` builds its own steps. The steps of topology spread, Pod affinity and image locality
+are cached per Pod template.
+4. Any other plugin is called through its numpy methods, and its cached results become a mask of rejected nodes or an array of scores.
 """
 
 from typing import NamedTuple, TypeVar
@@ -24,38 +24,38 @@ from kubesim.scheduler.plugins.node_resources_balanced_allocation import NodeRes
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.plugins.pod_topology_spread import PodTopologySpread
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.runtime.node_verdicts import BY_RULES
+from kubesim.scheduler.runtime.node_verdicts import NODE_RULE_PLUGINS
 from kubesim.scheduler.state.arrays import grown
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
 
-# Exact types: a subclass may have changed any method.
-FUSED = (NodeResourcesFit, NodeResourcesBalancedAllocation)
-BY_TEMPLATE = (PodTopologySpread, InterPodAffinity, ImageLocality)
+# These are compared as exact types, because a subclass may override any method.
+FUSED_PLUGINS = (NodeResourcesFit, NodeResourcesBalancedAllocation)
+TEMPLATE_CACHED_PLUGINS = (PodTopologySpread, InterPodAffinity, ImageLocality)
 P = TypeVar("P", bound=Plugin)
 
 
 class Plan:
-    """One Pod's cycle beside the resource pass.
+    """The steps of one Pod's cycle, other than the resource pass.
 
     Attributes:
-        late: score plugins that need the feasible rows in Python.
-        node_names: the only nodes that PreFilter allows, or None.
-        version: what a cached plan was made for.
+        python_scores: The score plugins that run in Python after filtering, because they need the feasible nodes.
+        node_names: The only nodes that PreFilter allows, or None.
+        version: For a plan that is cached per template, the state for which it is valid.
     """
 
-    __slots__ = ("filters", "late", "node_names", "scores", "version")
+    __slots__ = ("filters", "node_names", "python_scores", "scores", "version")
 
     def __init__(self, filters: tuple[Step, ...], scores: tuple[Step, ...], node_names: frozenset[str] | None) -> None:
         self.filters = filters
         self.scores = scores
         self.node_names = node_names
-        self.late: tuple[Plugin, ...] = ()
+        self.python_scores: tuple[Plugin, ...] = ()
         self.version: object = None
 
 
 class Stage(NamedTuple):
-    """Plugins that add to a plan, each with whether its own steps are used."""
+    """A group of plugins whose steps are cached alike. Each is paired with whether it builds its own compiled steps."""
 
     filters: list[tuple[Plugin, bool]]
     scores: list[tuple[Plugin, bool]]
@@ -67,9 +67,9 @@ class Planner:
     def __init__(self, framework: Framework) -> None:
         self._framework = framework
         self._table = framework.table
-        self._domains = Domains(framework.table)
-        self._stages: dict[int, list[Stage | None]] = {}  # by features: per rules, per template, per Pod
-        self._empty = Plan((), (), None)
+        self._domains = DomainCache(framework.table)
+        self._stages: dict[int, list[Stage | None]] = {}  # by the Pod's feature bits; see ``_find_stages``
+        self._empty_plan = Plan((), (), None)
         self.fit = _find(framework.filter, NodeResourcesFit)
 
     def resource_scores(self, is_portable: bool) -> ResourceScores:
@@ -88,11 +88,11 @@ class Planner:
         )
 
     def plan(self, pod: PodInfo) -> Plan | None:
-        """The Pod's plan; None when PreFilter rejects it or a filter may fail, which only the numpy cycle can report."""
+        """Return the Pod's plan, or None if PreFilter rejects it or a filter may fail. Only the numpy cycle can report those cases."""
         self._domains.refresh()
         features = self._framework.features(pod)
         by_rules, by_template, by_pod = self._stages.get(features) or self._stages.setdefault(features, self._find_stages(pod))
-        plan = self._of_rules(pod, by_rules) if by_template is None else self._of_template(pod, by_rules, by_template)
+        plan = self._rules_plan(pod, by_rules) if by_template is None else self._template_plan(pod, by_rules, by_template)
         return plan if by_pod is None else self._extended(plan, pod, by_pod)
 
     def fixed_plan(self, pod: PodInfo) -> Plan | None:
@@ -103,48 +103,52 @@ class Planner:
         others = [] if by_pod is None else [plugin for plugin, _ in by_pod.filters + by_pod.scores]
         if by_template is not None or pod.facts.node_rules.names_nodes or any(each is not self._framework.gpu_devices for each in others):
             return None
-        return self._of_rules(pod, by_rules)
+        return self._rules_plan(pod, by_rules)
 
     def _find_stages(self, pod: PodInfo) -> list[Stage | None]:
-        active, stages = self._framework.plugins_for(pod), [Stage([], []) for _ in range(3)]
-        stage_of: dict[type[Plugin], Stage] = dict.fromkeys(FUSED, Stage([], []))
-        stage_of.update(dict.fromkeys(BY_RULES, stages[0]) | dict.fromkeys(BY_TEMPLATE, stages[1]))
+        """Return the Pod's plugins in three stages: cached per node rules, cached per template, and run per Pod. An empty one is None."""
+        active = self._framework.plugins_for(pod)
+        stages = [Stage([], []) for _ in range(3)]
+        by_rules, by_template, by_pod = stages
+        stage_of: dict[type[Plugin], Stage] = dict.fromkeys(FUSED_PLUGINS, Stage([], []))  # discarded: the resource pass covers these
+        stage_of.update(dict.fromkeys(NODE_RULE_PLUGINS, by_rules) | dict.fromkeys(TEMPLATE_CACHED_PLUGINS, by_template))
         for plugin in dict.fromkeys(active.pre_filter + active.filter):
             has_steps = plugin in active.filter and "group_filters" in vars(type(plugin))
-            stage_of.get(type(plugin), stages[2]).filters.append((plugin, has_steps))
+            stage_of.get(type(plugin), by_pod).filters.append((plugin, has_steps))
         for plugin in active.score:
-            stage_of.get(type(plugin), stages[2]).scores.append((plugin, "group_scores" in vars(type(plugin))))
+            stage_of.get(type(plugin), by_pod).scores.append((plugin, "group_scores" in vars(type(plugin))))
         return [stage if any(stage) else None for stage in stages]
 
-    def _of_rules(self, pod: PodInfo, stage: Stage | None) -> Plan | None:
-        return self._empty if stage is None else self._domains.cached(pod.facts.node_rules, self._by_rules, pod, stage)
+    def _rules_plan(self, pod: PodInfo, stage: Stage | None) -> Plan | None:
+        return self._empty_plan if stage is None else self._domains.cached(pod.facts.node_rules, self._build_rules_plan, pod, stage)
 
-    def _by_rules(self, pod: PodInfo, stage: Stage) -> Plan | None:
+    def _build_rules_plan(self, pod: PodInfo, stage: Stage) -> Plan | None:
         if pod.facts.node_rules.names_nodes:  # PreFilter narrows the nodes, or rejects the Pod
-            return self._extended(self._empty, pod, stage)
+            return self._extended(self._empty_plan, pod, stage)
         return Plan(*self._framework.verdicts.of(pod).steps(), None)
 
-    def _of_template(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
+    def _template_plan(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
         plans = self._domains.plans
         self._table.index_of_pods.sweep()
         plan: Plan | None = plans.get(pod.facts)
-        if plan is None or plan.version != self._version(pod):
-            plan = self._extended(self._of_rules(pod, by_rules), pod, stage)
+        if plan is None or plan.version != self._template_version(pod):
+            plan = self._extended(self._rules_plan(pod, by_rules), pod, stage)
             if plan is not None:
-                plan.version = self._version(pod)
+                plan.version = self._template_version(pod)
                 make_room(plans, FACTS_MAX)
                 plans[pod.facts] = plan
         return plan
 
-    def _version(self, pod: PodInfo) -> object:
-        """All that the steps of a template depend on, beside its spec."""
-        table, labels, owners = self._table, pod.labels, pod.obj["metadata"].get("ownerReferences")
+    def _template_version(self, pod: PodInfo) -> object:
+        """Return everything other than the spec that a template's steps depend on."""
+        table, labels = self._table, pod.labels
+        owners = pod.obj["metadata"].get("ownerReferences")
         index, objects = table.index_of_pods, self._framework.objects
         terms = index.term_count(pod.namespace, labels)
         return pod.namespace, labels, owners, terms, index.generation, table.node_epoch, objects.signature_version
 
     def _extended(self, base: Plan | None, pod: PodInfo, stage: Stage) -> Plan | None:
-        """A new plan with the steps of more plugins."""
+        """Return a copy of ``base`` with the steps of a stage added, or None if the Pod cannot have a plan."""
         if base is None:
             return None
         plan = Plan(base.filters, base.scores, base.node_names)
@@ -163,7 +167,7 @@ class Planner:
         return plan
 
     def _add_filter(self, plan: Plan, plugin: Plugin, pod: PodInfo) -> bool:
-        """Add a numpy filter as a mask; false if the Pod cannot have a plan."""
+        """Add a numpy filter to the plan as a mask. Return False if the Pod cannot have a plan."""
         framework, table = self._framework, self._table
         outcome = plugin.pre_filter(pod) if plugin in framework.pre_filter else Prepared(None)
         if not isinstance(outcome, Prepared) or plugin.may_fail:
@@ -173,23 +177,24 @@ class Planner:
             plan.filters += (Reject(grown(~table.named_N(outcome.node_names), table.capacity)),)
         if plugin in framework.filter:
             rejected_N = framework.answers.codes(plugin, pod, outcome.state).values_N != 0
-            if type(plugin) not in BY_RULES or np.count_nonzero(rejected_N):  # worth checking only for a plan that is cached
+            # Checking for an empty mask pays off only for the node rules, whose plan is cached.
+            if type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(rejected_N):
                 plan.filters += (Reject(rejected_N),)
         return True
 
     def _add_score(self, plan: Plan, plugin: Plugin, pod: PodInfo) -> None:
-        """Add a numpy score as an addend."""
+        """Add a numpy score to the plan: as a step over its cached raw scores if possible, else to ``plan.python_scores``."""
         kind = plugin.normalization
         if plugin.score_scope is Scope.CLUSTER or kind is Normalization.CUSTOM:
-            plan.late += (plugin,)
+            plan.python_scores += (plugin,)
             return
         state = plugin.pre_score(pod, self._table.index(None)) if "preScore" in plugin.extends else None
         if isinstance(state, Skip):
             return
         raw_N, weight = self._framework.answers.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
-        if plugin.checks is not None and plugin.checks.left_range:
-            plan.late += (plugin,)
-        elif type(plugin) not in BY_RULES or np.count_nonzero(raw_N):
+        if plugin.checks is not None and plugin.checks.saw_out_of_range:
+            plan.python_scores += (plugin,)
+        elif type(plugin) not in NODE_RULE_PLUGINS or np.count_nonzero(raw_N):
             plan.scores += (Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE),)
 
 

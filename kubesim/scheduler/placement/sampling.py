@@ -1,9 +1,9 @@
 """Node sampling (``percentageOfNodesToScore``), which kube-scheduler applies to clusters of 100 nodes or more.
 
 A search begins where the last one ended, in an order that alternates between zones, and stops when it has found enough feasible nodes.
-By default all nodes are scored. A KubeSchedulerConfiguration brings upstream's percentage, which is adaptive unless it sets one.
+By default kubesim scores all nodes. With a KubeSchedulerConfiguration it uses that percentage, or upstream's adaptive one if none is set.
 
-Dimension key: N rows of the table, A allowed nodes in the order of the search. Upstream: pkg/scheduler/schedule_one.go
+A row is a node's index in the node table. Array suffix: A allowed nodes, in search order. Upstream: pkg/scheduler/schedule_one.go
 (findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
 """
 
@@ -15,7 +15,7 @@ from kubesim._core.scheduler.steps import Sample
 from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.node_table import NodeTable
 
-ALL = 100
+ALL = 100  # the percentage that disables sampling
 WANTED_MIN = 100  # feasible nodes; smaller clusters are not sampled
 ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5
 ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone")
@@ -23,9 +23,10 @@ REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernete
 
 
 def wanted_count(node_count: int, percentage: int) -> int:
-    """How many feasible nodes are enough.
+    """Return the number of feasible nodes at which the search stops.
 
-    All below 100 nodes; else nodes * percentage / 100, at least 100; percentage 0 is 50 - nodes / 125, at least 5.
+    Below 100 nodes that is all of them. Otherwise it is ``nodes * percentage / 100``, but at least 100. A percentage of 0 selects the
+    adaptive percentage ``50 - nodes / 125``, which is at least 5.
     """
     if node_count < WANTED_MIN:
         return node_count
@@ -35,7 +36,7 @@ def wanted_count(node_count: int, percentage: int) -> int:
 
 
 class NodeOrder:
-    """The order of the search: a node of each zone in turn, zones by their first node, nodes of a zone by their arrival."""
+    """The search order: round-robin over the zones. Zones, and the nodes within a zone, are in order of arrival."""
 
     def __init__(self) -> None:
         self._zones: dict[tuple[str, str], dict[str, None]] = {}
@@ -82,10 +83,10 @@ class NodeOrder:
 
 
 def _zone(labels: Mapping[str, str]) -> tuple[str, str]:
-    return _first(labels, REGION_LABELS), _first(labels, ZONE_LABELS)
+    return _first_label(labels, REGION_LABELS), _first_label(labels, ZONE_LABELS)
 
 
-def _first(labels: Mapping[str, str], keys: tuple[str, ...]) -> str:
+def _first_label(labels: Mapping[str, str], keys: tuple[str, ...]) -> str:
     return next((labels[key] for key in keys if key in labels), "")
 
 
@@ -96,7 +97,7 @@ class Sampler:
         self.order = NodeOrder()
         self._table = table
         self._step = Sample()
-        self._rows: tuple[list[str], Ints] = ([], np.zeros(0, np.int64))
+        self._rows: tuple[list[str], Ints] = ([], np.zeros(0, np.int64))  # the last result of ``order.names``, and those nodes' rows
 
     @property
     def next_start(self) -> int:
@@ -120,12 +121,14 @@ class Sampler:
         self._step.start = 0
 
     def step(self, node_names: frozenset[str] | None, percentage: int, has_scores: bool) -> Sample:
-        """The step that keeps a sample of the feasible nodes; without score plugins the first one is enough."""
+        """Return the compiled step that keeps only a sample of the feasible nodes. Without score plugins, one node is enough."""
         names = self.order.names()
         if self._rows[0] is not names:
             rows = np.array([self._table.find(name) for name in names], np.int64)
             self._rows = (names, rows[rows >= 0])
-        rows_A = self._rows[1] if node_names is None else self._rows[1][self._table.named_N(node_names)[self._rows[1]]]
+        rows_A = self._rows[1]
+        if node_names is not None:
+            rows_A = rows_A[self._table.named_N(node_names)[rows_A]]
         self._step.set_order(rows_A)
         self._step.wanted = wanted_count(len(rows_A), percentage) if has_scores else 1
         return self._step

@@ -1,4 +1,4 @@
-"""The plugins: one file each, found by name. What is enabled, in which order and with which weight stands in a profile."""
+"""The built-in scheduler plugins, one per file. A profile decides which are enabled, in which order and with which weights."""
 
 import importlib
 import pkgutil

@@ -1,5 +1,7 @@
 """DefaultPreemption: when a Pod fits nowhere, find the node where evicting Pods of lower priority makes room with the least harm.
 
+A row is a node's index in the scheduler's node table.
+
 Upstream: plugins/defaultpreemption/default_preemption.go, framework/preemption/preemption.go.
 """
 
@@ -25,7 +27,7 @@ from kubesim.scheduler.framework.contract import (
 from kubesim.scheduler.framework.diagnosis import Diagnosis, fit_message, histogram_of
 from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Budgets, awaits_victims
 from kubesim.scheduler.preemption.dry_runs import DryRuns, Preemption
-from kubesim.scheduler.preemption.extenders import ExtenderFailed, asked, through_extenders
+from kubesim.scheduler.preemption.extenders import ExtenderFailed, call_extenders, preempting_extenders
 from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -35,12 +37,12 @@ PERCENTAGE_DEFAULT, ABSOLUTE_DEFAULT = 10, 100
 
 
 class DefaultPreemption(Plugin):
-    """The compiled cycle does the same for simple Pods, from these attributes.
+    """The PostFilter plugin that selects victims. The compiled fast path (``_core/scheduler/cycle.pyx``) also reads its attributes.
 
     Attributes:
-        percentage: The search ends when this share of the nodes are candidates.
-        absolute: The least number of candidates at which it ends.
-        evictable: The Pods of lower priority on each node.
+        percentage: ``minCandidateNodesPercentage``: the search stops once this share of the searched nodes are candidates.
+        absolute: ``minCandidateNodesAbsolute``: the search does not stop with fewer candidates than this.
+        evictable: A cache of the lower-priority Pods on each node.
     """
 
     name = "DefaultPreemption"
@@ -50,24 +52,25 @@ class DefaultPreemption(Plugin):
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         percentage, absolute = arguments.get("minCandidateNodesPercentage"), arguments.get("minCandidateNodesAbsolute")
-        self.percentage: int = 100 if handle.tries_all_nodes else PERCENTAGE_DEFAULT if percentage is None else percentage
+        if percentage is None:
+            percentage = PERCENTAGE_DEFAULT
+        self.percentage: int = 100 if handle.tries_all_nodes else percentage
         self.absolute: int = ABSOLUTE_DEFAULT if absolute is None else absolute
-        self._nominated = Nominator(self.table) if handle.nominated is None else handle.nominated
-        self.evictable = Evictable(handle.rooms or Rooms(self.table, self._nominated), Budgets(self.objects))
+        self._nominator = Nominator(self.table) if handle.nominated is None else handle.nominated
+        self.evictable = Evictable(handle.rooms or Rooms(self.table, self._nominator), Budgets(self.objects))
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis, state: Any) -> PostFilterResult:
-        reason = self._ineligible(pod, diagnosis)
+        reason = self._ineligibility_reason(pod, diagnosis)
         if reason:
             return PostFilterResult(f"preemption: {reason}")
-        if diagnosis.pre_filter is not None or not self.table.has_pods_below(pod.facts.priority):
-            key: tuple[str, int | None] = ("preempts nobody", None)
-        else:
-            key = ("preempts", pod.facts.priority)
-        # All of a signature's Pods of one priority find the same until something changes; nominations are no part of a diagnosis.
-        if key[1] is not None and len(self._nominated):
+        has_victims = diagnosis.pre_filter is None and self.table.has_pods_below(pod.facts.priority)
+        key = ("preempts", pod.facts.priority) if has_victims else ("preempts nobody", None)
+        # Pods that share a diagnosis and a priority get the same result, so it is cached on the diagnosis. The cache is bypassed while
+        # any Pod is nominated, because a change of nominations does not invalidate it.
+        if has_victims and len(self._nominator):
             return self._outcome(pod, diagnosis, state, True)
         if key not in diagnosis.memo:
-            diagnosis.memo[key] = self._outcome(pod, diagnosis, state, key[1] is not None)
+            diagnosis.memo[key] = self._outcome(pod, diagnosis, state, has_victims)
         outcome: PostFilterResult = diagnosis.memo[key]
         if outcome.node_name and self.handle.below is not None:  # the next search may begin at another node
             del diagnosis.memo[key]
@@ -76,26 +79,26 @@ class DefaultPreemption(Plugin):
     def _outcome(self, pod: PodInfo, diagnosis: Diagnosis, state: Any, has_victims: bool) -> PostFilterResult:
         if not has_victims:
             return PostFilterResult(f"preemption: {self._message(diagnosis, None)}", clears_nomination=True)
-        runs, found = self._search(pod, state, diagnosis.resolvable_rows())
-        extenders = asked(pod, self.handle.extenders)
+        dry_runs, found = self._search(pod, state, diagnosis.resolvable_rows())
+        extenders = preempting_extenders(pod, self.handle.extenders)
         if found is not None and extenders:
             try:
-                left = through_extenders(pod, found.candidates, extenders, self.table)
+                remaining = call_extenders(pod, found.candidates, extenders, self.table)
             except ExtenderFailed as error:
                 return PostFilterResult(f"preemption: {error}", code=ERROR)
-            if not left:
+            if not remaining:
                 return PostFilterResult("preemption: no candidate node for preemption")
-            best = [candidate for candidate in left if candidate.measures() == min(other.measures() for other in left)]
-            found = Preemption(left, best, best[0])
+            best = [candidate for candidate in remaining if candidate.ranking_key() == min(other.ranking_key() for other in remaining)]
+            found = Preemption(remaining, best, best[0])
         if found is None:
-            tried = runs.rejections()
+            tried = dry_runs.rejections()
             failures = [reason for rejection, _ in tried if rejection.code == ERROR for reason in rejection.reasons]
             if failures:
                 return PostFilterResult(f"preemption: {', '.join(failures)}", code=ERROR)
             return PostFilterResult(f"preemption: {self._message(diagnosis, tried)}", clears_nomination=True)
         return PostFilterResult("", found.chosen.node_name, "Success", preemption=found)
 
-    def _ineligible(self, pod: PodInfo, diagnosis: Diagnosis) -> str:
+    def _ineligibility_reason(self, pod: PodInfo, diagnosis: Diagnosis) -> str:
         """Why the Pod may not preempt, or ""."""
         if pod.facts.preemption_policy == "Never":
             return "not eligible due to preemptionPolicy=Never."
@@ -114,22 +117,24 @@ class DefaultPreemption(Plugin):
         return awaits_victims(pod, self.table.pods[row].values())
 
     def _search(self, pod: PodInfo, state: Any, rows: Ints) -> tuple[DryRuns, Preemption | None]:
-        """Try the rows until there are enough candidates. The first row is drawn, unless no row is a candidate."""
+        """Try the rows until there are enough candidates. The search starts at a random row if it can stop early and some row is a
+        candidate.
+        """
         wanted = min(max(len(rows) * self.percentage // 100, self.absolute), len(rows))
-        runs = DryRuns(state, pod, self.evictable, rows)
-        if self.handle.below is not None and len(rows) > wanted and runs.search(1) is not None:
-            runs = DryRuns(state, pod, self.evictable, np.roll(rows, -self.handle.below(len(rows))))
-        return runs, runs.search(wanted)
+        dry_runs = DryRuns(state, pod, self.evictable, rows)
+        if self.handle.below is not None and len(rows) > wanted and dry_runs.search(1) is not None:
+            dry_runs = DryRuns(state, pod, self.evictable, np.roll(rows, -self.handle.below(len(rows))))
+        return dry_runs, dry_runs.search(wanted)
 
     def _message(self, diagnosis: Diagnosis, tried: list[tuple[Rejection, int]] | None) -> str:
-        """Word the failure to preempt. A node that was not tried has no Pods of lower priority."""
-        counted = list(tried or ())
-        for rejection, count in diagnosis.counted():
+        """Return the message for a failed preemption. ``tried`` has the dry runs' rejections, or is None if no search was made."""
+        counts = list(tried or ())
+        for rejection, count in diagnosis.rejection_counts():
             if not rejection.is_resolvable:
-                counted.append((NOT_HELPFUL, count))
+                counts.append((NOT_HELPFUL, count))
             elif tried is None:
-                counted.append((NOT_HELPFUL if diagnosis.pre_filter is not None else NO_VICTIMS, count))
-        return fit_message(self.table.node_count, "", histogram_of(counted), "")
+                counts.append((NOT_HELPFUL if diagnosis.pre_filter is not None else NO_VICTIMS, count))
+        return fit_message(self.table.node_count, "", histogram_of(counts), "")
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {ASSIGNED_POD_DELETE: always}

@@ -1,10 +1,11 @@
-"""DynamicResources: a Pod's resource claims get devices on the node that takes it (structured parameters).
+"""DynamicResources: allocate devices to a Pod's ResourceClaims on the node that takes the Pod (DRA with structured parameters).
 
-PreFilter finds the claims, Filter tries to allocate those that have no devices yet, Score prefers the earlier sub-requests of
-``firstAvailable``, Reserve takes the devices, PreBind writes allocation and reservation into the claims. What is wrong with a
-claim or a class, as an expression that fails, ends the cycle with an error.
+PreFilter finds the claims, and Filter tries to allocate those that have no devices yet. Score prefers the earlier sub-requests of
+``firstAvailable``. Reserve takes the devices, and PreBind writes the allocation and the reservation into the claims. An invalid claim or
+class, such as one whose CEL expression fails, ends the cycle with an error.
 
-Upstream: plugins/dynamicresources/dynamicresources.go.
+A row is a node's index in the node table, and ``_K`` arrays have one entry per requested row. Upstream:
+plugins/dynamicresources/dynamicresources.go.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
@@ -50,30 +51,30 @@ from kubesim.types import Object
 
 RESERVATIONS_MAX = 256
 FINALIZER = "resource.kubernetes.io/delete-protection"
-ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3
+ALLOCATED_ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3  # reason codes; FIRST_ERROR + i stands for ``ClaimState.errors[i]``
 CLAIM_ADD, CLAIM_UPDATE, CLAIM_DELETE = (ClusterEvent("resourceclaims", action) for action in ("Add", "Update", "Delete"))
 SLICE_DELETE = ClusterEvent("resourceslices", "Delete")
 DEVICE_EVENTS = tuple(ClusterEvent(resource, action) for resource in ("deviceclasses", "resourceslices") for action in ("Add", "Update"))
 NOTHING_TO_DEALLOCATE = "no new claims to deallocate"
 
 
-class Claims:
-    """A Pod's claims, those that are not allocated yet, and the nodes that can use the allocated ones."""
+class ClaimState:
+    """The filter's state: a Pod's claims, the ``unallocated`` ones among them, and the node selectors of the allocated ones."""
 
     def __init__(self, pod: PodInfo, claims: tuple[Object, ...]) -> None:
         self.pod = pod
         self.claims = claims
-        self.open = tuple(claim for claim in claims if not _allocation(claim))
+        self.unallocated = tuple(claim for claim in claims if not _allocation(claim))
         selectors = ((_allocation(claim) or {}).get("nodeSelector") for claim in claims)
         self.node_terms = [terms for terms in map(compile_terms, selectors) if terms is not None]
         self.errors: list[Rejection] = []
 
 
-class Reserved(NamedTuple):
-    """Each claim of a reserved Pod with its new allocation, or None if it was allocated already."""
+class Reservation(NamedTuple):
+    """What Reserve decided for one Pod."""
 
-    claims: tuple[tuple[Object, Object | None], ...]
-    assumed: tuple[Object, ...]
+    claims: tuple[tuple[Object, Object | None], ...]  # each claim with its new allocation, or None if it was allocated already
+    assumed: tuple[Object, ...]  # the claims that were stored in the scheduler's cache ahead of their writes
 
 
 class DynamicResources(Plugin):
@@ -92,8 +93,9 @@ class DynamicResources(Plugin):
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
-        self._reserved: dict[str, Reserved] = {}
-        self._failed: set[str] = set()  # uids of Pods whose last search failed, which ends when the device or node at fault goes
+        self._reserved: dict[str, Reservation] = {}
+        # The Pods whose last device search raised an error. Deleting the slice or node that caused the error requeues them.
+        self._failed_uids: set[str] = set()
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if pod.facts.spec.get("resourceClaims") else None
@@ -107,28 +109,28 @@ class DynamicResources(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         if not pod.facts.spec.get("resourceClaims"):
             return SKIP
-        self._failed.discard(pod.uid)
+        self._failed_uids.discard(pod.uid)
         found = self._claims_of(pod)
         if isinstance(found, str):
             return Rejection(UNRESOLVABLE, (found,))
         if not found:
             return SKIP
         for claim in found:
-            problem = self._problem(pod, claim)
+            problem = self._claim_problem(pod, claim)
             if problem:
                 return Rejection(UNRESOLVABLE, (problem,))
-        return Prepared(Claims(pod, tuple(found)))
+        return Prepared(ClaimState(pod, tuple(found)))
 
     def _claims_of(self, pod: PodInfo) -> list[Object] | str:
         """The Pod's claims, or why one of them cannot be used."""
         found = []
         statuses = {entry["name"]: entry for entry in (pod.obj.get("status") or {}).get("resourceClaimStatuses") or ()}
         for entry in pod.facts.spec["resourceClaims"]:
-            name, is_made = entry.get("resourceClaimName"), False
+            name, is_generated = entry.get("resourceClaimName"), False
             if name is None:
                 if entry["name"] not in statuses:
                     return UntilPodUpdate(f'pod "{pod.key}": ResourceClaim not created yet')
-                name, is_made = statuses[entry["name"]].get("resourceClaimName"), True
+                name, is_generated = statuses[entry["name"]].get("resourceClaimName"), True
                 if name is None:
                     continue  # the Pod needs none
             claim = self.objects.get("resourceclaims", f"{pod.namespace}/{name}")
@@ -136,12 +138,12 @@ class DynamicResources(Plugin):
                 return f'resourceclaim "{name}" not found'
             if claim["metadata"].get("deletionTimestamp"):
                 return f'resourceclaim "{name}" is being deleted'
-            if is_made and not any(owner.get("uid") == pod.uid for owner in claim["metadata"].get("ownerReferences") or ()):
+            if is_generated and not any(owner.get("uid") == pod.uid for owner in claim["metadata"].get("ownerReferences") or ()):
                 return f"ResourceClaim {pod.namespace}/{name} was not created for pod {pod.key} (pod is not owner)"
             found.append(claim)
         return found
 
-    def _problem(self, pod: PodInfo, claim: Object) -> str:
+    def _claim_problem(self, pod: PodInfo, claim: Object) -> str:
         """Return why the claim rules out every node, or ""."""
         if _allocation(claim):
             reservations = (claim.get("status") or {}).get("reservedFor") or ()
@@ -160,44 +162,45 @@ class DynamicResources(Plugin):
     def _inventory(self) -> DeviceInventory:
         return DeviceInventory(self.table, self.objects)
 
-    def filter(self, state: Claims, rows: RowsOrAll) -> Ints:
+    def filter(self, state: ClaimState, rows: RowsOrAll) -> Ints:
         table, index = self.table, self.table.index(rows)
-        scores_K = self._inventory.scores(state.open)[index] if state.open else np.zeros(len(index), np.int64)
+        scores_K = self._inventory.scores(state.unallocated)[index] if state.unallocated else np.zeros(len(index), np.int64)
         codes_K = np.where(scores_K < 0, NO_DEVICES, 0)
         for terms in state.node_terms:
-            codes_K[~reduce(or_, (term_matches_rows(term, table, rows) for term in terms), np.zeros(len(index), bool))] = ELSEWHERE
+            matches_K = reduce(or_, (term_matches_rows(term, table, rows) for term in terms), np.zeros(len(index), bool))
+            codes_K[~matches_K] = ALLOCATED_ELSEWHERE
         is_node_K = table.alive_N[index] != 0
         codes_K[~is_node_K] = NO_DEVICES
         for at in np.flatnonzero((scores_K == FAILED) & (codes_K == NO_DEVICES) & is_node_K).tolist():
-            codes_K[at] = self._code(state, self._inventory.allocate, int(index[at]))  # the message names this Pod's claim
+            codes_K[at] = self._code(state, self._inventory.allocate, int(index[at]))  # search again for the error message
         return codes_K
 
-    def filter_row(self, state: Claims, row: int) -> int:
+    def filter_row(self, state: ClaimState, row: int) -> int:
         if self.table.nodes[row] is None:
             return NO_DEVICES
         labels, name = self.table.labels[row], self.table.names[row] or ""
         if not all(any(term_matches(term, labels, name) for term in terms) for terms in state.node_terms):
-            return ELSEWHERE
-        return self._code(state, self._allocate_uncached, row) if state.open else 0
+            return ALLOCATED_ELSEWHERE
+        return self._code(state, self._allocate_uncached, row) if state.unallocated else 0
 
     def _allocate_uncached(self, claims: Sequence[Object], row: int) -> list[Object] | None:
         pools = pools_of(self.objects.all("resourceslices"), self.table.labels[row], self.table.names[row] or "")
         return Allocator(pools, devices_in_use(self.objects.all("resourceclaims")), classes_of(self.objects)).allocate(claims)
 
-    def _code(self, state: Claims, allocate: Callable[[Sequence[Object], int], list[Object] | None], row: int) -> int:
+    def _code(self, state: ClaimState, allocate: Callable[[Sequence[Object], int], list[Object] | None], row: int) -> int:
         try:
-            return NO_DEVICES if allocate(state.open, row) is None else 0
+            return NO_DEVICES if allocate(state.unallocated, row) is None else 0
         except DeviceError as error:
-            self._failed.add(state.pod.uid)
+            self._failed_uids.add(state.pod.uid)
             rejection = Rejection(UNRESOLVABLE if isinstance(error, NodeFailure) else ERROR, (str(error),))
             if rejection not in state.errors:
                 state.errors.append(rejection)
             return FIRST_ERROR + state.errors.index(rejection)
 
-    def rejection(self, state: Claims, code: int) -> Rejection:
+    def rejection(self, state: ClaimState, code: int) -> Rejection:
         if code >= FIRST_ERROR:
             return state.errors[code - FIRST_ERROR]
-        text = "resourceclaim not available on the node" if code == ELSEWHERE else "cannot allocate all claims"
+        text = "resourceclaim not available on the node" if code == ALLOCATED_ELSEWHERE else "cannot allocate all claims"
         return Rejection(UNRESOLVABLE, (text,))
 
     # ---- score ---------------------------------------------------------------------------------------------------------------
@@ -206,39 +209,40 @@ class DynamicResources(Plugin):
         prepared = self.pre_filter(pod) if pod.facts.spec.get("resourceClaims") else SKIP
         return prepared.state if isinstance(prepared, Prepared) else None
 
-    def score(self, state: Claims | None, rows: RowsOrAll) -> Ints:
+    def score(self, state: ClaimState | None, rows: RowsOrAll) -> Ints:
         index = self.table.index(rows)
-        if state is None or not state.open:
+        if state is None or not state.unallocated:
             return np.zeros(len(index), np.int64)
-        return np.where(self.filter(state, rows) == 0, self._inventory.scores(state.open)[index], 0)
+        return np.where(self.filter(state, rows) == 0, self._inventory.scores(state.unallocated)[index], 0)
 
-    def score_row(self, state: Claims | None, row: int) -> int:
-        if state is None or not state.open or self.filter_row(state, row):
+    def score_row(self, state: ClaimState | None, row: int) -> int:
+        if state is None or not state.unallocated or self.filter_row(state, row):
             return 0
-        return preference(state.open, self._allocate_uncached(state.open, row) or ())
+        return preference(state.unallocated, self._allocate_uncached(state.unallocated, row) or ())
 
     # ---- PostFilter ----------------------------------------------------------------------------------------------------------
 
     def post_filter(self, pod: PodInfo, diagnosis: Any, state: Any) -> PostFilterResult:
-        kept = next((kept for plugin, kept in state.filters if plugin is self), None)
-        if not isinstance(kept, Claims):
+        claim_state = next((claim_state for plugin, claim_state in state.filters if plugin is self), None)
+        if not isinstance(claim_state, ClaimState):
             return PostFilterResult(NOTHING_TO_DEALLOCATE)
-        for claim in kept.claims:
+        for claim in claim_state.claims:
             reserved = (claim.get("status") or {}).get("reservedFor") or ()
-            if _allocation(claim) and self._is_missed(claim) and (not reserved or (len(reserved) == 1 and _is_reserved(claim, pod))):
+            has_no_other_consumer = not reserved or (len(reserved) == 1 and _is_reserved(claim, pod))
+            if _allocation(claim) and self._is_unavailable_on_some_node(claim) and has_no_other_consumer:
                 status = {name: value for name, value in claim["status"].items() if name not in ("allocation", "reservedFor")}
                 request = update("resourceclaims.resource.k8s.io", {**claim, "status": status}, "status")
                 return PostFilterResult("deallocation of ResourceClaim completed", requests=(request,))
         return PostFilterResult("still not schedulable")
 
-    def _is_missed(self, claim: Object) -> bool:
+    def _is_unavailable_on_some_node(self, claim: Object) -> bool:
         """Whether some node cannot use the claim's devices."""
         terms = compile_terms((_allocation(claim) or {}).get("nodeSelector"))
         rows = self.table.node_rows()
         names, labels = self.table.names, self.table.labels
         return terms is not None and any(not any(term_matches(term, labels[row], names[row] or "") for term in terms) for row in rows)
 
-    # ---- after the choice ----------------------------------------------------------------------------------------------------
+    # ---- after node selection ------------------------------------------------------------------------------------------------
 
     def concerns(self, pod: PodInfo) -> bool:
         return bool(pod.facts.spec.get("resourceClaims"))
@@ -247,10 +251,10 @@ class DynamicResources(Plugin):
         prepared = self.pre_filter(pod)
         if not isinstance(prepared, Prepared):
             return prepared if isinstance(prepared, Rejection) else None
-        state: Claims = prepared.state
+        state: ClaimState = prepared.state
         if self.filter(state, np.array([row], np.int64))[0]:
             return Rejection(ERROR, ("claim allocation not found for node",))
-        allocations = dict(zip([id(claim) for claim in state.open], self._inventory.allocate(state.open, row) or ()))
+        allocations = dict(zip([id(claim) for claim in state.unallocated], self._inventory.allocate(state.unallocated, row) or ()))
         pairs = tuple((claim, allocations.get(id(claim))) for claim in state.claims)
         assumed = []
         for claim, allocation in pairs:
@@ -260,7 +264,7 @@ class DynamicResources(Plugin):
                 assumed.append(claim)
         for claim in assumed:
             self.objects.assume("resourceclaims", claim)
-        self._reserved[pod.uid] = Reserved(pairs, tuple(assumed))
+        self._reserved[pod.uid] = Reservation(pairs, tuple(assumed))
         return None
 
     def unreserve(self, pod: PodInfo, row: int) -> None:
@@ -271,9 +275,9 @@ class DynamicResources(Plugin):
 
     def pre_bind(self, pod: PodInfo, row: int) -> Steps | None:
         reserved = self._reserved.get(pod.uid)
-        return self._steps(pod, reserved) if reserved is not None else None
+        return self._write_claims(pod, reserved) if reserved is not None else None
 
-    def _steps(self, pod: PodInfo, reserved: Reserved) -> Steps:
+    def _write_claims(self, pod: PodInfo, reserved: Reservation) -> Steps:
         """Write each claim: first its finalizer, then its allocation and ``reservedFor``."""
         for claim, allocation in reserved.claims:
             if _is_reserved(claim, pod):
@@ -304,22 +308,22 @@ class DynamicResources(Plugin):
         return {
             **dict.fromkeys((NODE_ADD, NODE_LABEL, NODE_ALLOCATABLE, *DEVICE_EVENTS), always),
             **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), self._may_serve),
-            **dict.fromkeys((NODE_DELETE, SLICE_DELETE), lambda pod, old, new: pod.uid in self._failed),
+            **dict.fromkeys((NODE_DELETE, SLICE_DELETE), lambda pod, old, new: pod.uid in self._failed_uids),
             CLAIM_DELETE: lambda pod, old, new: bool(_allocation(old)),
             POD_CLAIMS: lambda pod, old, new: not isinstance(self._claims_of(pod), str),
         }
 
     def _may_serve(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
-        """Queueing hint: a claim released devices, got some after the Pod's search failed, or is the Pod's own and changed."""
+        """Queueing hint: a claim released its devices, was allocated after this Pod's search failed, or belongs to this Pod and changed."""
         found = self._claims_of(pod)
         if isinstance(found, str):
             return False
         if old is not None and _allocation(old) and not _allocation(new):
             return True
-        if pod.uid in self._failed and _allocation(new) and not (old and _allocation(old)):
-            return True  # selectors are not evaluated on a device in use
-        is_own = any(claim["metadata"].get("uid") == new["metadata"].get("uid") for claim in found)
-        return is_own and (old is None or old.get("status") != new.get("status"))
+        if pod.uid in self._failed_uids and _allocation(new) and not (old and _allocation(old)):
+            return True  # the device that caused the error may be in use now, and the search skips such devices
+        belongs_to_pod = any(claim["metadata"].get("uid") == new["metadata"].get("uid") for claim in found)
+        return belongs_to_pod and (old is None or old.get("status") != new.get("status"))
 
 
 def _allocation(claim: Object) -> Object | None:

@@ -1,7 +1,8 @@
-"""GangScheduling: the Pods of a PodGroup with the policy ``gang`` are bound when ``minCount`` of them have a node, and not before.
+"""GangScheduling: the Pods of a PodGroup with the policy ``gang`` are bound only once ``minCount`` of them have a node.
 
-A Pod stays out of the queue until its group and ``minCount`` Pods of it exist. The scheduling loop then decides on them in one cycle
-(gang_cycle.py), and Permit holds each until all have their nodes. Alpha in v1.36: it runs only where a profile enables it.
+A Pod stays out of the queue until its PodGroup and ``minCount`` of its Pods exist. The scheduling loop then schedules them in one cycle
+(gang_cycle.py), and each waits at Permit until enough have a node. The plugin is alpha in v1.36, so it runs only in a profile that enables
+it.
 
 Upstream: plugins/gangscheduling/gangscheduling.go.
 """
@@ -29,17 +30,17 @@ class GangScheduling(Plugin):
         return bool(pod.facts.group)
 
     def min_count(self, pod: PodInfo) -> int | None:
-        """The group's ``minCount``; 0 for one that is no gang, None when there is no such group."""
+        """Return the ``minCount`` of the Pod's group: 0 if the group has no gang policy, and None if it does not exist."""
         group = self.objects.get(GROUPS, f"{pod.namespace}/{pod.facts.group}")
         return None if group is None else min_count_of(group)
 
     def pre_enqueue(self, pod: PodInfo) -> str | None:
         if not pod.facts.group:
             return None
-        wanted = self.min_count(pod)
-        if wanted is None:
+        required_count = self.min_count(pod)
+        if required_count is None:
             return f'waiting for pods\'s pod group "{pod.facts.group}" to appear in scheduling queue'
-        if len(self.handle.gangs.of(pod).members) < wanted:
+        if len(self.handle.gangs.of(pod).members) < required_count:
             return "waiting for minCount pods from a gang to appear in scheduling queue"
         return None
 
@@ -48,17 +49,17 @@ class GangScheduling(Plugin):
         return None
 
     def unreserve(self, pod: PodInfo, row: int) -> None:
-        self.handle.gangs.take_back(pod)
+        self.handle.gangs.unplace(pod)
 
     def permit(self, pod: PodInfo, row: int) -> Rejection | Wait | None:
         if not pod.facts.group:
             return None
-        wanted = self.min_count(pod)
-        if wanted is None:
+        required_count = self.min_count(pod)
+        if required_count is None:
             key = f"{pod.namespace}/{pod.facts.group}"
             return Rejection(ERROR, (f'failed to get podGroup {key}: podgroup.scheduling.k8s.io "{pod.facts.group}" not found',))
         gang = self.handle.gangs.of(pod)
-        if len(gang.placed) < wanted:
+        if len(gang.placed) < required_count:
             self.handle.gangs.activate([uid for uid in gang.members if uid not in gang.placed])
             return Wait(PERMIT_TIMEOUT_NS)
         for uid in list(gang.placed):
@@ -66,28 +67,28 @@ class GangScheduling(Plugin):
         return None
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        return {POD_ADD: is_companion, ASSIGNED_POD_ADD: is_companion, GROUP_ADD: is_its_group, GROUP_UPDATE: has_become_smaller}
+        return {POD_ADD: is_in_same_group, ASSIGNED_POD_ADD: is_in_same_group, GROUP_ADD: is_own_group, GROUP_UPDATE: has_lower_min_count}
 
 
 def min_count_of(group: Mapping[str, Any]) -> int:
-    """How many Pods a group binds together; 0 when it is no gang."""
+    """Return a PodGroup's ``minCount``, or 0 if it has no gang policy."""
     return int((group["spec"]["schedulingPolicy"].get("gang") or {}).get("minCount") or 0)
 
 
-def is_companion(pod: PodInfo, old: Any, new: Any) -> bool:
+def is_in_same_group(pod: PodInfo, old: Any, new: Any) -> bool:
     """Queueing hint: the new Pod is in the same group."""
     group = (new["spec"].get("schedulingGroup") or {}).get("podGroupName")
     return bool(group) and group == pod.facts.group and (new["metadata"].get("namespace") or "default") == pod.namespace
 
 
-def is_its_group(pod: PodInfo, old: Any, new: Any) -> bool:
+def is_own_group(pod: PodInfo, old: Any, new: Any) -> bool:
     """Queueing hint: the PodGroup is the waiting Pod's."""
     return (new["metadata"]["namespace"], new["metadata"]["name"]) == (pod.namespace, pod.facts.group)
 
 
-def has_become_smaller(pod: PodInfo, old: Any, new: Any) -> bool:
+def has_lower_min_count(pod: PodInfo, old: Any, new: Any) -> bool:
     """Queueing hint: the Pod's group needs fewer Pods now."""
-    if not is_its_group(pod, old, new):
+    if not is_own_group(pod, old, new):
         return False
     before, after = min_count_of(old), min_count_of(new)
     return not before or not after or after < before

@@ -1,8 +1,10 @@
-"""GpuDevices: keeps a share of a GPU on one device. Kubernetes has no such plugin; a replay enables it for a trace with shares.
+"""GpuDevices: assign Pods to individual GPUs, so that a Pod which requests a fraction of a GPU gets it on a single device.
 
-It reads the GPU columns of the node table. ``free_row`` and ``reserve`` are the reference for those, and for the compiled cycle.
+Kubernetes has no such plugin. A trace replay enables it if the trace has fractional GPU requests (shares). Amounts are thousandths of a
+GPU. The filter reads the GPU columns of the node table; ``free_row`` and ``reserve`` are the reference implementation for those columns and
+for the compiled cycle.
 
-Dimension key: N rows of the node table, K requested rows, G GPUs of the largest node.
+A row is a node's index in the node table. Array shapes: K requested rows, G GPUs of the largest node.
 """
 
 from collections.abc import Hashable, Mapping, Sequence
@@ -16,10 +18,10 @@ from kubesim.apiserver.requests import Request, bind
 from kubesim.scheduler.framework import contract
 from kubesim.scheduler.framework.contract import SKIP, ClusterEvent, Hint, Plugin, Prepared, Rejection, Scope, Skip
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-NO_ROOM = Rejection(contract.UNSCHEDULABLE, ("node(s) had no GPU with enough free",))
+NO_FREE_GPU = Rejection(contract.UNSCHEDULABLE, ("node(s) had no GPU with enough free",))
 
 
 def demand(pod: PodInfo) -> tuple[int, int]:
@@ -45,18 +47,20 @@ class GpuDevices(Plugin):
         """Return the free thousandths of each GPU of one row, leaving out the Pod with the uid ``without``."""
         column = self.table.column(GPU)
         free = [WHOLE] * int(self.table.allocatable_NR[row, column])
-        unassigned = []  # nominated, or bound without this plugin
+        unassigned = []  # the amounts of Pods without assigned GPUs: nominated Pods, and those bound without this plugin
         for pod in self.table.pods[row].values():
             if pod.uid == without:
                 continue
-            devices, amount = pod.gpus or _written(pod)
+            devices, amount = pod.gpus or _annotated_gpus(pod)
             for device in devices:
                 if device < len(free):  # the node may have lost GPUs, or be gone
                     free[device] -= amount
             if amount and not devices:
                 unassigned += [amount] * (demand(pod)[0] or 1)
-        for amount in unassigned if free else ():
-            device = free.index(min((left for left in free if left >= amount), default=max(free)))
+        if not free:
+            return free
+        for amount in unassigned:
+            device = free.index(min((remaining for remaining in free if remaining >= amount), default=max(free)))
             free[device] = max(free[device] - amount, 0)
         return free
 
@@ -70,15 +74,16 @@ class GpuDevices(Plugin):
         whole, milli = state
         return (self.table.take(self.table.gpus.largest(), rows) < (whole * WHOLE or milli)).astype(np.int64)
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         need = self.table.gpus.need(pod)
         return (AtLeast(self.table.gpus.largest(), need),) if need else ()
 
     def filter_row(self, state: tuple[int, int], row: int) -> int:
-        return int(_largest(self.free_row(row)) < (state[0] * WHOLE or state[1]))
+        whole, milli = state
+        return int(_largest_request(self.free_row(row)) < (whole * WHOLE or milli))
 
     def rejection(self, state: tuple[int, int], code: int) -> Rejection:
-        return NO_ROOM
+        return NO_FREE_GPU
 
     def concerns(self, pod: PodInfo) -> bool:
         return self.table.gpus.need(pod) > 0
@@ -86,17 +91,17 @@ class GpuDevices(Plugin):
     def choose_shared(self, pod: PodInfo, row: int, free: list[int]) -> int:
         """Return the GPU for a share: the fullest one that has room. The node table already counts the Pod; ``free`` does not."""
         milli = self.table.gpus.share(pod)
-        return free.index(min(left for left in free if left >= milli))
+        return free.index(min(remaining for remaining in free if remaining >= milli))
 
     def reserve(self, pod: PodInfo, row: int) -> Rejection | None:
         if not self.table.alive_N[row]:  # Reserve is repeated for the Pods of a copied engine, also on a node that is gone
             return None
         whole, milli = self.table.gpus.request(pod)
         free = self.free_row(row, without=pod.uid)
-        if _largest(free) < (whole * WHOLE or milli):
-            return NO_ROOM
+        if _largest_request(free) < (whole * WHOLE or milli):
+            return NO_FREE_GPU
         if whole:
-            pod.gpus = tuple(device for device, left in enumerate(free) if left == WHOLE)[:whole], WHOLE
+            pod.gpus = tuple(device for device, remaining in enumerate(free) if remaining == WHOLE)[:whole], WHOLE
         elif milli:
             pod.gpus = (self.choose_shared(pod, row, free),), milli
         self.table.rows.touch(row)
@@ -117,14 +122,15 @@ class GpuDevices(Plugin):
         return dict.fromkeys((contract.ASSIGNED_POD_DELETE, contract.NODE_ADD, contract.NODE_ALLOCATABLE), contract.always)
 
 
-def _written(pod: PodInfo) -> tuple[tuple[int, ...], int]:
+def _annotated_gpus(pod: PodInfo) -> tuple[tuple[int, ...], int]:
     """The devices in the annotation of a Pod that this scheduler did not bind, and the thousandths that it takes of each."""
     whole, milli = demand(pod)
-    return devices_of(pod.obj) if whole or milli else (), WHOLE if whole else milli
+    devices = devices_of(pod.obj) if whole or milli else ()
+    return devices, WHOLE if whole else milli
 
 
-def _largest(free: list[int]) -> int:
-    """The largest demand that fits, in thousandths: all unused GPUs, or else the largest rest of a shared one."""
+def _largest_request(free: list[int]) -> int:
+    """Return the largest request that fits, in thousandths: all unused GPUs together, or else the largest remainder of a shared GPU."""
     return free.count(WHOLE) * WHOLE or max([0, *free])
 
 

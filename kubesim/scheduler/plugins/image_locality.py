@@ -14,7 +14,7 @@ from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Locality
 from kubesim.scheduler.framework.contract import SCORE_MAX, Plugin, Scope
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import IMAGES, PodInfo
 
 MEBIBYTE = 1024 * 1024
@@ -77,7 +77,7 @@ class ImageLocality(Plugin):
         scores = SCORE_MAX * (np.clip(sums, SUM_MIN, max(sum_max, SUM_MIN)) - SUM_MIN) // max(sum_max - SUM_MIN, 1)
         return table.take(scores, rows)
 
-    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
+    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
         """Return the same scoring as a step of the compiled scheduler; no step if every node would score 0."""
         names, container_count = images_of(pod.facts.spec)
         shares = [(image.rows, self._share(image.size, image.rows.size)) for image in map(self.table.images.get, names) if image]

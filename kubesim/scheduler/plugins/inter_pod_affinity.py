@@ -1,8 +1,10 @@
 """InterPodAffinity: place a Pod in or away from the topology domains of other Pods. The terms of existing Pods apply to it too.
 
-The table's index counts Pods per row: those that match a term (``Counter``) and those that have one (``Carrier``).
+A row is a node's index in the node table. The table's Pod index keeps two kinds of count per row: a ``Counter`` counts the Pods that a term
+selects, and a ``Carrier`` counts the Pods that have (carry) a term. The ``*_row`` and ``_reference_*`` methods compute the same results
+from the objects alone, as the reference implementation.
 
-Dimension key: N rows, K asked rows, V values of a topology key (0: absent).
+Array suffix: V values of a topology key, where index 0 means that the label is absent.
 Upstream: plugins/interpodaffinity/{filtering,scoring,plugin}.go.
 """
 
@@ -41,62 +43,62 @@ from kubesim.scheduler.state.affinity_terms import (
     REQUIRED_AFFINITY,
     REQUIRED_ANTI,
     WEIGHTED,
-    OwnTerm,
+    IncomingTerm,
+    affinity_terms_of,
     as_own,
-    carried_terms,
 )
 from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import NO_LABELS, POD_TERMS, PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm, PodQuery
 from kubesim.types import ReadOnlyObject
 
-AFFINITY, ANTI, EXISTING = 1, 2, 3
+AFFINITY, ANTI, EXISTING = 1, 2, 3  # the filter's reason codes
 REJECTIONS = {
     AFFINITY: Rejection(UNRESOLVABLE, ("node(s) didn't match pod affinity rules",)),
     ANTI: Rejection(UNSCHEDULABLE, ("node(s) didn't match pod anti-affinity rules",)),
     EXISTING: Rejection(UNSCHEDULABLE, ("node(s) didn't satisfy existing pods anti-affinity rules",)),
 }
 HARD_WEIGHT_DEFAULT = 1
-PARSED_MAX = 2048
+CACHE_ENTRIES_MAX = 2048
 
 
-class OwnTerms(NamedTuple):
-    """The incoming Pod's terms with their counters; required affinity has one counter, of the Pods that match all its terms."""
+class IncomingTerms(NamedTuple):
+    """The terms of the Pod being scheduled, with their counters. ``affinity_counter`` counts the Pods that match all required terms."""
 
-    affinity: tuple[OwnTerm, ...] = ()
+    affinity: tuple[IncomingTerm, ...] = ()
     affinity_counter: Counter | None = None
-    anti: tuple[tuple[OwnTerm, Counter], ...] = ()
-    preferred: tuple[tuple[OwnTerm, Counter], ...] = ()
+    anti: tuple[tuple[IncomingTerm, Counter], ...] = ()
+    preferred: tuple[tuple[IncomingTerm, Counter], ...] = ()
 
 
-NO_OWN_TERMS = OwnTerms()
+NO_INCOMING_TERMS = IncomingTerms()
 
 
-class Required(NamedTuple):
+class FilterState(NamedTuple):
     """The filter's state: the Pod's required terms with their counters, and the anti-affinity of existing Pods against it."""
 
     pod: PodInfo
-    affinity: tuple[OwnTerm, ...]
+    affinity: tuple[IncomingTerm, ...]
     affinity_counter: Counter | None
     matches_itself: bool
-    anti: tuple[tuple[OwnTerm, Counter], ...]
-    carried: tuple[Carrier, ...]
-    term_epoch: int  # the index's, when ``carried`` was looked up
+    anti: tuple[tuple[IncomingTerm, Counter], ...]
+    existing_anti_affinity: tuple[Carrier, ...]
+    term_epoch: int  # ``PodIndex.term_epoch`` when ``existing_anti_affinity`` was looked up
 
-    def counted(self) -> Iterable[Counter | Carrier]:
+    def all_counts(self) -> Iterable[Counter | Carrier]:
         """Return all counters and carriers that the filter reads."""
         if self.affinity_counter is not None:
             yield self.affinity_counter
         yield from (counter for _, counter in self.anti)
-        yield from self.carried
+        yield from self.existing_anti_affinity
 
 
-class Weighted(NamedTuple):
+class ScoreState(NamedTuple):
     """The score's state: (topology key, weight, counter or carrier) for each term."""
 
     pod: PodInfo
-    parts: tuple[tuple[str, int, Counter | Carrier], ...]
+    score_terms: tuple[tuple[str, int, Counter | Carrier], ...]
 
 
 class InterPodAffinity(Plugin):
@@ -112,34 +114,37 @@ class InterPodAffinity(Plugin):
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         weight = arguments.get("hardPodAffinityWeight")
-        self._hard_weight = HARD_WEIGHT_DEFAULT if weight is None else weight
+        self._hard_affinity_weight = HARD_WEIGHT_DEFAULT if weight is None else weight
         self._ignores_existing = bool(arguments.get("ignorePreferredTermsOfExistingPods"))
-        self._own_terms: dict[Hashable, tuple[OwnTerms, object]] = {}  # by the identity of ``spec.affinity``, which is held
-        self._last: tuple[object, object, list[Carrier]] = (None, None, [])  # filter and score look up the same carriers
+        # The key includes id(spec.affinity); the value keeps that object alive so that the id is not reused.
+        self._incoming_terms_cache: dict[Hashable, tuple[IncomingTerms, object]] = {}
+        # (Pod object, version, result) of the last ``_carriers`` call. Filter and Score look up the same Pod in turn.
+        self._last_carriers: tuple[object, object, list[Carrier]] = (None, None, [])
 
     def signature(self, pod: PodInfo) -> Hashable:
-        own = self._own(pod)
+        incoming = self._incoming_terms(pod)
         carried = tuple(carrier.term for carrier in self._carriers(pod))
         if not pod.facts.has_pod_terms:
             return carried or None
-        return carried, own, self._matches_itself(own.affinity, pod)
+        return carried, incoming, self._matches_itself(incoming.affinity, pod)
 
-    def _own(self, pod: PodInfo) -> OwnTerms:
+    def _incoming_terms(self, pod: PodInfo) -> IncomingTerms:
         if not pod.facts.has_pod_terms:
-            return NO_OWN_TERMS
+            return NO_INCOMING_TERMS
         affinity = pod.facts.spec["affinity"]
         key = (id(affinity), pod.namespace, self.objects.version("namespaces"), self.table.index_of_pods.generation)
-        found = self._own_terms.get(key)
+        found = self._incoming_terms_cache.get(key)
         if found is None:
-            make_room(self._own_terms, PARSED_MAX)
-            found = self._own_terms[key] = (self._compile(pod), affinity)
+            make_room(self._incoming_terms_cache, CACHE_ENTRIES_MAX)
+            found = self._incoming_terms_cache[key] = (self._compile(pod), affinity)
         return found[0]
 
-    def _compile(self, pod: PodInfo) -> OwnTerms:
+    def _compile(self, pod: PodInfo) -> IncomingTerms:
         counter = self.table.index_of_pods.counter
         affinity, anti, preferred = [], [], []
         for carried in pod.facts.terms(pod.namespace):
-            self.table.index_of_pods.carrier(carried)  # so that the plan of the first Pod also holds for the next
+            # Register the term now, so that the steps cached for this Pod stay valid for the next Pod of its template.
+            self.table.index_of_pods.carrier(carried)
             term = as_own(carried, self.objects)
             if carried.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
@@ -147,8 +152,8 @@ class InterPodAffinity(Plugin):
                 anti.append((term, counter(PodQuery((term.selector,)))))
             else:
                 preferred.append((term, counter(PodQuery((term.selector,)))))
-        everyone = counter(PodQuery(tuple(term.selector for term in affinity))) if affinity else None
-        return OwnTerms(tuple(affinity), everyone, tuple(anti), tuple(preferred))
+        affinity_counter = counter(PodQuery(tuple(term.selector for term in affinity))) if affinity else None
+        return IncomingTerms(tuple(affinity), affinity_counter, tuple(anti), tuple(preferred))
 
     def _carriers(self, pod: PodInfo) -> list[Carrier]:
         """Return the terms of existing Pods that select this one."""
@@ -156,115 +161,116 @@ class InterPodAffinity(Plugin):
         if not index.carriers:
             return []
         version = (index.term_epoch, self.objects.signature_version)
-        if self._last[0] is not pod.obj or self._last[1] != version:
-            self._last = (pod.obj, version, index.meaning(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)))
-        return self._last[2]
+        if self._last_carriers[0] is not pod.obj or self._last_carriers[1] != version:
+            self._last_carriers = (pod.obj, version, index.meaning(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)))
+        return self._last_carriers[2]
 
     def version(self, state: Any) -> Hashable:
-        if isinstance(state, Required):
-            return tuple(counted.version for counted in state.counted())
-        if isinstance(state, Weighted):
-            return tuple(counted.version for _, _, counted in state.parts)
+        if isinstance(state, FilterState):
+            return tuple(counts.version for counts in state.all_counts())
+        if isinstance(state, ScoreState):
+            return tuple(counts.version for _, _, counts in state.score_terms)
         return None
 
     def skip_version(self, pod: PodInfo) -> Hashable:
-        carried = self._repelling(pod)
+        carried = self._existing_anti_affinity(pod)
         return (self.table.label_epoch, *[carrier.version for carrier in carried]) if carried else None
 
-    def _ids(self, key: str, rows: RowsOrAll = None) -> Ids:
+    def _domain_ids(self, key: str, rows: RowsOrAll = None) -> Ids:
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
-    def _domain_counts(self, key: str, counted: Counter | Carrier) -> Ints:
+    def _domain_counts(self, key: str, counts: Counter | Carrier) -> Ints:
         """Pods per value of a key, int64 (V,); those on nodes without the key do not count."""
         size = len(self.table.label_column(key).values)
-        count_V = np.bincount(self._ids(key), counted.dense(self.table.row_count), size).astype(np.int64)
+        count_V = np.bincount(self._domain_ids(key), counts.dense(self.table.row_count), size).astype(np.int64)
         count_V[0] = 0
         return count_V
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        affinity, everyone, anti, _ = self._own(pod)
-        carried = self._repelling(pod)
+        affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
+        carried = self._existing_anti_affinity(pod)
         if not affinity and not anti and not any(self._domain_counts(c.term.topology_key, c).any() for c in carried):
             return SKIP
         epoch = self.table.index_of_pods.term_epoch
-        return Prepared(Required(pod, affinity, everyone, self._matches_itself(affinity, pod), anti, carried, epoch))
+        return Prepared(FilterState(pod, affinity, affinity_counter, self._matches_itself(affinity, pod), anti, carried, epoch))
 
-    def _repelling(self, pod: PodInfo) -> tuple[Carrier, ...]:
-        """The terms of existing Pods that keep this one away."""
+    def _existing_anti_affinity(self, pod: PodInfo) -> tuple[Carrier, ...]:
+        """Return the required anti-affinity terms of existing Pods that select this Pod."""
         return tuple(carrier for carrier in self._carriers(pod) if carrier.term.kind == REQUIRED_ANTI)
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step]:
-        affinity, everyone, anti, _ = self._own(pod)
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
+        affinity, affinity_counter, anti, _ = self._incoming_terms(pod)
         steps: list[Step] = []
         for term, counter in anti:
             steps.append(Apart(counter, domains.of_key(term.topology_key)))
         for carrier in self._carriers(pod):
             if carrier.term.kind == REQUIRED_ANTI:
                 steps.append(Apart(carrier, domains.of_key(carrier.term.topology_key)))
-        if everyone is not None:
+        if affinity_counter is not None:
             topologies = [domains.of_key(term.topology_key) for term in affinity]
-            steps.append(Together(everyone, topologies, self._matches_itself(affinity, pod)))
+            steps.append(Together(affinity_counter, topologies, self._matches_itself(affinity, pod)))
         return steps
 
-    def _matches_itself(self, terms: tuple[OwnTerm, ...], pod: PodInfo) -> bool:
+    def _matches_itself(self, terms: tuple[IncomingTerm, ...], pod: PodInfo) -> bool:
         return all(term.selector.matches(pod.namespace, pod.labels) for term in terms)
 
-    def filter(self, state: Required, rows: RowsOrAll) -> Ints:
+    def filter(self, state: FilterState, rows: RowsOrAll) -> Ints:
         codes = np.zeros(len(self.table.index(rows)), np.int64)
-        for carrier in state.carried:
-            codes[self._taken(carrier.term.topology_key, carrier, rows)] = EXISTING
+        for carrier in state.existing_anti_affinity:
+            codes[self._domain_has_match(carrier.term.topology_key, carrier, rows)] = EXISTING
         for term, counter in state.anti:
-            codes[self._taken(term.topology_key, counter, rows)] = ANTI
+            codes[self._domain_has_match(term.topology_key, counter, rows)] = ANTI
         if state.affinity:
-            codes[~self._satisfied(state, rows)] = AFFINITY
+            codes[~self._satisfies_affinity(state, rows)] = AFFINITY
         return codes
 
-    def filter_changed(self, state: Required, row: int, before: Any) -> int:
-        """Also look up the carriers again, since a Pod added in a trial may bring a new term."""
+    def filter_changed(self, state: FilterState, row: int, before: Any) -> int:
+        """Look up the existing Pods' terms again first, since a Pod that was added temporarily may have a new term."""
         epoch = self.table.index_of_pods.term_epoch
         if epoch != state.term_epoch:
-            state = state._replace(carried=self._repelling(state.pod), term_epoch=epoch)
+            state = state._replace(existing_anti_affinity=self._existing_anti_affinity(state.pod), term_epoch=epoch)
         return super().filter_changed(state, row, before)
 
-    def _taken(self, key: str, counted: Counter | Carrier, rows: RowsOrAll) -> Bools:
-        return (self._domain_counts(key, counted) > 0)[self._ids(key, rows)]
+    def _domain_has_match(self, key: str, counts: Counter | Carrier, rows: RowsOrAll) -> Bools:
+        return (self._domain_counts(key, counts) > 0)[self._domain_ids(key, rows)]
 
-    def _satisfied(self, state: Required, rows: RowsOrAll) -> Bools:
+    def _satisfies_affinity(self, state: FilterState, rows: RowsOrAll) -> Bools:
         assert state.affinity_counter is not None
         labelled = np.ones(len(self.table.index(rows)), bool)
         found = labelled.copy()
-        nobody = True
+        no_pod_matches = True
         for term in state.affinity:
             count_V = self._domain_counts(term.topology_key, state.affinity_counter)
-            nobody &= not count_V.any()
-            ids = self._ids(term.topology_key, rows)
+            no_pod_matches &= not count_V.any()
+            ids = self._domain_ids(term.topology_key, rows)
             labelled &= ids != 0
             found &= count_V[ids] > 0
-        return labelled & (found | (nobody and state.matches_itself))
+        # If no Pod in the cluster matches, a Pod that matches its own terms may go anywhere, so that the first of a group can be placed.
+        return labelled & (found | (no_pod_matches and state.matches_itself))
 
-    def filter_row(self, state: Required, row: int) -> int:
+    def filter_row(self, state: FilterState, row: int) -> int:
         labels = self.table.labels[row]
-        if state.affinity and not self._satisfied_row(state, labels):
+        if state.affinity and not self._satisfies_affinity_row(state, labels):
             return AFFINITY
         for term, _ in state.anti:
-            if self._plain_matching((term,), term.topology_key, labels.get(term.topology_key)):
+            if self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key)):
                 return ANTI
-        return EXISTING if any(carried.kind == REQUIRED_ANTI for carried in self._plain_terms(state.pod, labels)) else 0
+        return EXISTING if any(carried.kind == REQUIRED_ANTI for carried in self._reference_existing_terms(state.pod, labels)) else 0
 
-    def _satisfied_row(self, state: Required, labels: Mapping[str, str]) -> bool:
+    def _satisfies_affinity_row(self, state: FilterState, labels: Mapping[str, str]) -> bool:
         if any(term.topology_key not in labels for term in state.affinity):
             return False
-        if all(self._plain_matching(state.affinity, t.topology_key, labels[t.topology_key]) for t in state.affinity):
+        if all(self._reference_match_count(state.affinity, t.topology_key, labels[t.topology_key]) for t in state.affinity):
             return True
         rows = list(self.table.node_rows())
         values = {(term.topology_key, self.table.labels[row].get(term.topology_key)) for term in state.affinity for row in rows}
-        nobody = not any(value is not None and self._plain_matching(state.affinity, key, value) for key, value in values)
-        return nobody and state.matches_itself
+        no_pod_matches = not any(value is not None and self._reference_match_count(state.affinity, key, value) for key, value in values)
+        return no_pod_matches and state.matches_itself
 
-    def _plain_matching(self, terms: tuple[OwnTerm, ...], key: str, value: str | None) -> int:
-        """Pods in a domain that match all terms, from the objects alone."""
+    def _reference_match_count(self, terms: tuple[IncomingTerm, ...], key: str, value: str | None) -> int:
+        """Return the number of Pods in the domain ``key=value`` that match all terms."""
         if value is None:
             return 0
         return sum(
@@ -274,14 +280,14 @@ class InterPodAffinity(Plugin):
             for pod in self.table.pods[row].values()
         )
 
-    def _plain_terms(self, pod: PodInfo, labels: Mapping[str, str]) -> list[AffinityTerm]:
-        """Reference: the terms of existing Pods that select this one on a node with these labels, once per existing Pod."""
+    def _reference_existing_terms(self, pod: PodInfo, labels: Mapping[str, str]) -> list[AffinityTerm]:
+        """Return the terms of existing Pods that select this Pod on a node with these labels, once per existing Pod."""
         namespace_labels = self.objects.namespace_labels(pod.namespace)
         return [
             term
             for row in self.table.node_rows()
             for other in self.table.pods[row].values()
-            for term in carried_terms(other.obj["spec"], other.namespace)
+            for term in affinity_terms_of(other.obj["spec"], other.namespace)
             if term.topology_key in labels
             and self.table.labels[row].get(term.topology_key) == labels[term.topology_key]
             and term.matches(pod.namespace, pod.labels, namespace_labels)
@@ -292,49 +298,49 @@ class InterPodAffinity(Plugin):
 
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Weighted | Skip:
-        parts = self._pulls(pod)
-        if not any(self._domain_counts(key, counted).any() for key, _, counted in parts):
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> ScoreState | Skip:
+        score_terms = self._score_terms(pod)
+        if not any(self._domain_counts(key, counts).any() for key, _, counts in score_terms):
             return SKIP
-        return Weighted(pod, tuple(parts))
+        return ScoreState(pod, tuple(score_terms))
 
-    def _pulls(self, pod: PodInfo) -> list[tuple[str, int, Counter | Carrier]]:
+    def _score_terms(self, pod: PodInfo) -> list[tuple[str, int, Counter | Carrier]]:
         """Return (topology key, weight per Pod, counter or carrier) for each term that adds to the score."""
-        preferred = self._own(pod).preferred
-        parts: list[tuple[str, int, Counter | Carrier]] = []
+        preferred = self._incoming_terms(pod).preferred
+        score_terms: list[tuple[str, int, Counter | Carrier]] = []
         if self._ignores_existing and not preferred:
-            return parts
+            return score_terms
         for term, counter in preferred:
-            parts.append((term.topology_key, term.weight, counter))
+            score_terms.append((term.topology_key, term.weight, counter))
         for carrier in self._carriers(pod):
             if carrier.term.kind == WEIGHTED:
-                parts.append((carrier.term.topology_key, carrier.term.weight, carrier))
-            elif carrier.term.kind == REQUIRED_AFFINITY and self._hard_weight > 0:
-                parts.append((carrier.term.topology_key, self._hard_weight, carrier))
-        return parts
+                score_terms.append((carrier.term.topology_key, carrier.term.weight, carrier))
+            elif carrier.term.kind == REQUIRED_AFFINITY and self._hard_affinity_weight > 0:
+                score_terms.append((carrier.term.topology_key, self._hard_affinity_weight, carrier))
+        return score_terms
 
-    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
-        parts = self._pulls(pod)
-        if not parts:
+    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
+        score_terms = self._score_terms(pod)
+        if not score_terms:
             return ()
-        return [Attraction(weight, [(counted, domains.of_key(key), pull) for key, pull, counted in parts])]
+        return [Attraction(weight, [(counts, domains.of_key(key), term_weight) for key, term_weight, counts in score_terms])]
 
-    def score(self, state: Weighted, rows: RowsOrAll) -> Ints:
+    def score(self, state: ScoreState, rows: RowsOrAll) -> Ints:
         scores = np.zeros(len(self.table.index(rows)), np.int64)
-        for key, weight, counted in state.parts:
-            scores += weight * self._domain_counts(key, counted)[self._ids(key, rows)]
+        for key, weight, counts in state.score_terms:
+            scores += weight * self._domain_counts(key, counts)[self._domain_ids(key, rows)]
         return scores
 
-    def score_row(self, state: Weighted, row: int) -> int:
+    def score_row(self, state: ScoreState, row: int) -> int:
         labels, pod = self.table.labels[row], state.pod
         total = 0
-        for term, _ in self._own(pod).preferred:
-            total += term.weight * self._plain_matching((term,), term.topology_key, labels.get(term.topology_key))
-        for carried in self._plain_terms(pod, labels):
-            total += carried.weight if carried.kind == WEIGHTED else self._hard_weight * (carried.kind == REQUIRED_AFFINITY)
+        for term, _ in self._incoming_terms(pod).preferred:
+            total += term.weight * self._reference_match_count((term,), term.topology_key, labels.get(term.topology_key))
+        for carried in self._reference_existing_terms(pod, labels):
+            total += carried.weight if carried.kind == WEIGHTED else self._hard_affinity_weight * (carried.kind == REQUIRED_AFFINITY)
         return total
 
-    def normalize(self, state: Weighted, scores: Ints) -> Ints:
+    def normalize(self, state: ScoreState, scores: Ints) -> Ints:
         lowest, highest = int(scores.min()), int(scores.max())
         if highest == lowest:
             return np.zeros_like(scores)
@@ -348,28 +354,31 @@ class InterPodAffinity(Plugin):
 
     def _hint_for_pod(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> bool:
         """Queueing hint: a Pod that satisfies this one's affinity appeared, or one that conflicts with it is gone."""
-        near, away = _required_terms(pod)
-        is_near, was_near = (bool(near) and obj is not None and all(_selects(term, obj) for term in near) for obj in (new, old))
-        if old is None or (is_near and not was_near):
-            return is_near
-        if any(_selects(term, old) for term in away) and not (new is not None and any(_selects(term, new) for term in away)):
+        affinity_terms, anti_terms = _required_terms(pod)
+        matches_now, matched_before = (
+            bool(affinity_terms) and obj is not None and all(_selects(term, obj) for term in affinity_terms) for obj in (new, old)
+        )
+        if old is None or (matches_now and not matched_before):
+            return matches_now
+        if any(_selects(term, old) for term in anti_terms) and not (new is not None and any(_selects(term, new) for term in anti_terms)):
             return True
-        carried = carried_terms(old["spec"], old["metadata"].get("namespace") or "default") if new is None else ()
+        carried = affinity_terms_of(old["spec"], old["metadata"].get("namespace") or "default") if new is None else ()
         return any(term.kind == REQUIRED_ANTI and _selects(term, pod.obj) for term in carried)
 
     def _hint_for_node(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
-        """Queueing hint: a node joined a domain of a required term or left one of anti-affinity, or is new and no affinity is needed.
+        """Queueing hint: a node entered a domain of a required affinity term or left one of an anti-affinity term.
 
-        As upstream, a new node does not requeue a Pod that only other Pods' anti-affinity blocks; the periodic flush does.
+        A new node counts unless the Pod has only affinity terms, and the node has none of their keys. As upstream, a changed node does not
+        requeue a Pod that only other Pods' anti-affinity blocks; the periodic retry does.
         """
-        near, away = _required_terms(pod)
+        affinity_terms, anti_terms = _required_terms(pod)
         after = new["metadata"].get("labels") or {}
         if old is None:
-            return bool(away) or not near or any(term.topology_key in after for term in near)
+            return bool(anti_terms) or not affinity_terms or any(term.topology_key in after for term in affinity_terms)
         before = old["metadata"].get("labels") or {}
-        return any(term.topology_key in after and before.get(term.topology_key) != after[term.topology_key] for term in near) or any(
-            term.topology_key in before and after.get(term.topology_key) != before[term.topology_key] for term in away
-        )
+        if any(term.topology_key in after and before.get(term.topology_key) != after[term.topology_key] for term in affinity_terms):
+            return True
+        return any(term.topology_key in before and after.get(term.topology_key) != before[term.topology_key] for term in anti_terms)
 
 
 def _required_terms(pod: PodInfo) -> tuple[list[AffinityTerm], list[AffinityTerm]]:

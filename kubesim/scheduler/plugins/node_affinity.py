@@ -1,4 +1,6 @@
-"""NodeAffinity: nodeSelector AND required terms, added affinity of the profile first; preferred terms give score.
+"""NodeAffinity: a node must match the Pod's ``nodeSelector`` and required node affinity. Matching preferred terms raises its score.
+
+The profile's ``addedAffinity`` applies to every Pod, and is checked first. A row is a node's index in the scheduler's node table.
 
 Upstream: plugins/nodeaffinity/node_affinity.go.
 """
@@ -34,10 +36,10 @@ from kubesim.scheduler.state.node_selector import (
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
-POD, ENFORCED = 1, 2
+POD_MISMATCH, ADDED_MISMATCH = 1, 2  # the filter's reason codes
 REJECTIONS = {
-    POD: Rejection(UNRESOLVABLE, ("node(s) didn't match Pod's node affinity/selector",)),
-    ENFORCED: Rejection(UNRESOLVABLE, ("node(s) didn't match scheduler-enforced node affinity",)),
+    POD_MISMATCH: Rejection(UNRESOLVABLE, ("node(s) didn't match Pod's node affinity/selector",)),
+    ADDED_MISMATCH: Rejection(UNRESOLVABLE, ("node(s) didn't match scheduler-enforced node affinity",)),
 }
 CONFLICT = Rejection(UNRESOLVABLE, ("pod affinity terms conflict",))
 
@@ -52,7 +54,7 @@ class NodeAffinity(Plugin):
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         added = arguments.get("addedAffinity") or {}
-        self._added = Required((), compile_terms(added.get(REQUIRED)))
+        self._added_required = Required((), compile_terms(added.get(REQUIRED)))
         self._added_preferred = preferred_of(added)
 
     def signature(self, pod: PodInfo) -> Hashable:
@@ -60,7 +62,7 @@ class NodeAffinity(Plugin):
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         required = pod.facts.node_rules.required
-        if not required.labels and required.terms is None and self._added.terms is None:
+        if not required.labels and required.terms is None and self._added_required.terms is None:
             return SKIP
         names = _node_names(required.terms)
         if names is not None and not names:
@@ -68,16 +70,16 @@ class NodeAffinity(Plugin):
         return Prepared(required, names)
 
     def filter(self, state: Required, rows: RowsOrAll) -> Ints:
-        codes = np.where(state.match_rows(self.table, rows), 0, POD)
-        if self._added.terms is not None:
-            codes = np.where(self._added.match_rows(self.table, rows), codes, ENFORCED)
+        codes = np.where(state.match_rows(self.table, rows), 0, POD_MISMATCH)
+        if self._added_required.terms is not None:
+            codes = np.where(self._added_required.match_rows(self.table, rows), codes, ADDED_MISMATCH)
         return codes.astype(np.int64)
 
     def filter_row(self, state: Required, row: int) -> int:
         labels, name = self.table.labels[row], self.table.names[row] or ""
-        if self._added.terms is not None and not self._added.match(labels, name):
-            return ENFORCED
-        return 0 if state.match(labels, name) else POD
+        if self._added_required.terms is not None and not self._added_required.match(labels, name):
+            return ADDED_MISMATCH
+        return 0 if state.match(labels, name) else POD_MISMATCH
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTIONS[code]
@@ -96,16 +98,16 @@ class NodeAffinity(Plugin):
         return sum(weight for weight, term in state if term_matches(term, labels, name))
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        return {NODE_ADD: self._is_matched, NODE_LABEL: self._is_matched}
+        return {NODE_ADD: self._hint_for_node, NODE_LABEL: self._hint_for_node}
 
-    def _is_matched(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
+    def _hint_for_node(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
         """Queueing hint: the node matches now and did not before."""
         required = pod.facts.node_rules.required
         return self._matches(required, new) and not (old is not None and self._matches(required, old))
 
     def _matches(self, required: Required, node: Object) -> bool:
         labels, name = node["metadata"].get("labels") or {}, node["metadata"]["name"]
-        return self._added.match(labels, name) and required.match(labels, name)
+        return self._added_required.match(labels, name) and required.match(labels, name)
 
 
 def _node_names(terms: tuple[Term, ...] | None) -> frozenset[str] | None:

@@ -1,4 +1,4 @@
-"""NodeName: a Pod that names its node runs there or nowhere.
+"""NodeName: a Pod with ``spec.nodeName`` fits only on that node. A row is a node's index in the scheduler's node table.
 
 Upstream: plugins/nodename/node_name.go.
 """
@@ -16,7 +16,7 @@ REJECTION = Rejection(UNRESOLVABLE, ("node(s) didn't match the requested node na
 
 
 class NodeName(Plugin):
-    """Filters by ``spec.nodeName``, which is its state."""
+    """Filters by ``spec.nodeName``. The state that PreFilter passes to Filter is that name."""
 
     name = "NodeName"
     extends = frozenset({"preFilter", "filter"})

@@ -1,6 +1,6 @@
-"""NodePorts: a host port is given out once per node, address and protocol.
+"""NodePorts: only one Pod per node can use a host port with a given address and protocol.
 
-Upstream: plugins/nodeports/node_ports.go, framework.HostPortInfo.
+A row is a node's index in the scheduler's node table. Upstream: plugins/nodeports/node_ports.go, framework.HostPortInfo.
 """
 
 from collections.abc import Hashable, Mapping, Sequence
@@ -25,13 +25,13 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.node_columns import collides
 from kubesim.scheduler.state.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
 from kubesim.types import Object
 
 REJECTION = Rejection(UNSCHEDULABLE, ("node(s) didn't have free ports for the requested pod ports",))
-Ports = tuple[PortKey, ...]
+Ports = tuple[PortKey, ...]  # each is (address, protocol, port)
 
 
 class NodePorts(Plugin):
@@ -54,7 +54,9 @@ class NodePorts(Plugin):
             taken += self.table.take(counts.dense(self.table.row_count), rows)
         return np.minimum(taken, 1)
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step]:
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
+        """Return the same filter as steps of the compiled cycle: one for each conflicting port in use, which rejects the nodes that use it.
+        """
         return [Apart(counts, domains.per_node()) for counts in self.table.ports.conflicts(pod.facts.host_ports)]
 
     def filter_row(self, state: Ports, row: int) -> int:

@@ -1,4 +1,6 @@
-"""NodeResourcesBalancedAllocation: prefer nodes where the Pod makes the fractions of use of the resources more alike.
+"""NodeResourcesBalancedAllocation: prefer nodes where adding the Pod makes the utilization of the resources more even.
+
+A row is a node's index in the scheduler's node table. Array suffixes: K requested rows, R scored resources.
 
 Upstream: plugins/noderesources/balanced_allocation.go.
 """
@@ -12,11 +14,11 @@ import numpy as np
 from kubesim.scheduler.framework.contract import SCORE_MAX, SKIP, Handle, Plugin, Scope, Skip
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
+from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, usage_of_row, usage_of_rows, weighted_resources
 
 
 class NodeResourcesBalancedAllocation(Plugin):
-    """Scores the change in balance. It uses real requests, and ignores the resources' weights."""
+    """Scores the change in balance. It uses the requests as specified, without defaults, and ignores the resources' weights."""
 
     name = "NodeResourcesBalancedAllocation"
     extends = frozenset({"preScore", "score"})
@@ -34,36 +36,36 @@ class NodeResourcesBalancedAllocation(Plugin):
         return state if any(state.requests) else SKIP
 
     def score(self, state: ResourceColumns, rows: RowsOrAll) -> Ints:
-        before = _balance_of_rows(use_of_rows(state, self.table, rows, with_request=False))
-        after = _balance_of_rows(use_of_rows(state, self.table, rows))
+        before = _balance_of_rows(usage_of_rows(state, self.table, rows, with_request=False))
+        after = _balance_of_rows(usage_of_rows(state, self.table, rows))
         return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
 
     def score_row(self, state: ResourceColumns, row: int) -> int:
         # 50 + (50 + S_after - S_before) / 2: an unchanged balance is 75
-        before = _balance(use_after(state, self.table, row, with_request=False))
-        after = _balance(use_after(state, self.table, row))
+        before = _balance(usage_of_row(state, self.table, row, with_request=False))
+        after = _balance(usage_of_row(state, self.table, row))
         return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
 
 
-def _balance_of_rows(use: list[tuple[Ints, Ints, int]]) -> Ints:
+def _balance_of_rows(usage: list[tuple[Ints, Ints, int]]) -> Ints:
     """``_balance`` for K rows, over the R resources that each has."""
-    has_RK = np.array([allocatable > 0 for _, allocatable, _ in use])
-    fractions_RK = has_RK * np.array([np.minimum(1.0, used / np.maximum(allocatable, 1)) for used, allocatable, _ in use])
+    has_RK = np.array([allocatable > 0 for _, allocatable, _ in usage])
+    fractions_RK = has_RK * np.array([np.minimum(1.0, used / np.maximum(allocatable, 1)) for used, allocatable, _ in usage])
     count_K = np.maximum(has_RK.sum(axis=0), 1)
     mean_K = sum(fractions_RK) / count_K  # added in order, as upstream does
-    of_many_K = np.sqrt(sum(has_RK * (fractions_RK - mean_K) ** 2) / count_K)
-    of_two_K = (fractions_RK.max(axis=0) - fractions_RK.min(axis=0, where=has_RK, initial=1.0)) / 2
-    return ((1 - np.where(count_K == 2, of_two_K, of_many_K)) * SCORE_MAX).astype(np.int64)
+    deviation_of_many_K = np.sqrt(sum(has_RK * (fractions_RK - mean_K) ** 2) / count_K)
+    deviation_of_two_K = (fractions_RK.max(axis=0) - fractions_RK.min(axis=0, where=has_RK, initial=1.0)) / 2
+    return ((1 - np.where(count_K == 2, deviation_of_two_K, deviation_of_many_K)) * SCORE_MAX).astype(np.int64)
 
 
-def _balance(use: list[tuple[int, int, int]]) -> int:
-    """trunc((1 - deviation) * 100) of the fractions min(1, used / allocatable)."""
-    fractions = [min(1.0, used / allocatable) for used, allocatable, _ in use]
+def _balance(usage: list[tuple[int, int, int]]) -> int:
+    """Return ``trunc((1 - standard deviation) * 100)`` of the fractions ``min(1, used / allocatable)``."""
+    fractions = [min(1.0, used / allocatable) for used, allocatable, _ in usage]
     deviation = 0.0
     if len(fractions) == 2:
         deviation = abs((fractions[0] - fractions[1]) / 2)
     elif len(fractions) > 2:
-        total = 0.0  # added one by one, as upstream: sum() compensates for rounding
+        total = 0.0  # add one by one as upstream does; sum() compensates for rounding errors, so it could differ
         for fraction in fractions:
             total += fraction
         mean = total / len(fractions)

@@ -1,6 +1,7 @@
-"""NodeResourcesFit: the Pod's real requests fit into what is free; the score says how much is, or would be, used.
+"""NodeResourcesFit: a node must have enough free resources for the Pod's requests. The score depends on its utilization with the Pod.
 
-Pods are placed by the fused pass of ``_core/scheduler/resources``; the methods here explain it and are its reference.
+Normally the compiled code in ``_core/scheduler/resources`` computes both. The methods here serve diagnoses and explanations, and are its
+reference implementation. A row is a node's index in the node table, and a column is a resource.
 
 Upstream: plugins/noderesources/fit.go, least_allocated.go, most_allocated.go, requested_to_capacity_ratio.go.
 """
@@ -34,7 +35,7 @@ from kubesim.scheduler.framework.contract import (
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.requests import PODS, amounts_of, requests_of
-from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
+from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, usage_of_row, usage_of_rows, weighted_resources
 from kubesim.types import Object
 
 STRATEGIES = {"LeastAllocated": LEAST, "MostAllocated": MOST, "RequestedToCapacityRatio": RATIO}
@@ -42,7 +43,11 @@ SHAPE_SCORE_SCALE = 10  # a shape's scores go from 0 to 10
 
 
 class NodeResourcesFit(Plugin):
-    """Filters by free resources and scores by utilization. The filter's state is the Pod's demand, the score's its columns."""
+    """Filters by free resources and scores by utilization. The filter's state is a ``Demand``: the Pod's requests by column.
+
+    A reason code is a bit mask. It has one bit for too many Pods, one for each insufficient resource, and ``HOPELESS_BIT`` if a request
+    exceeds the node's allocatable amount, so that preemption cannot help.
+    """
 
     name = "NodeResourcesFit"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
@@ -121,21 +126,21 @@ class NodeResourcesFit(Plugin):
 
     def score(self, state: ResourceColumns, rows: RowsOrAll) -> Ints:
         score_sum, weight_sum = np.zeros((2, len(self.table.index(rows))), np.int64)
-        for requested, allocatable, weight in use_of_rows(state, self.table, rows):
+        for requested, allocatable, weight in usage_of_rows(state, self.table, rows):
             used = np.minimum(requested, allocatable)
             scores = (allocatable - used if self.strategy == LEAST else used) * SCORE_MAX // np.maximum(allocatable, 1)
-            counts = allocatable > 0
+            is_scored = allocatable > 0
             if self.strategy == RATIO:
                 scores = np.take(self.shape_scores, scores, mode="clip")
-                counts &= scores > 0
-            score_sum += counts * scores * weight
-            weight_sum += counts * weight
+                is_scored &= scores > 0
+            score_sum += is_scored * scores * weight
+            weight_sum += is_scored * weight
         divisor = np.maximum(weight_sum, 1)
         return (2 * score_sum + weight_sum) // (2 * divisor) if self.strategy == RATIO else score_sum // divisor
 
     def score_row(self, state: ResourceColumns, row: int) -> int:
         score_sum = weight_sum = 0
-        for requested, allocatable, weight in use_after(state, self.table, row):
+        for requested, allocatable, weight in usage_of_row(state, self.table, row):
             score = self._resource_score(requested, allocatable)
             if self.strategy == RATIO and not score:
                 continue
@@ -146,7 +151,7 @@ class NodeResourcesFit(Plugin):
         return (2 * score_sum + weight_sum) // (2 * weight_sum) if self.strategy == RATIO else score_sum // weight_sum
 
     def _resource_score(self, requested: int, allocatable: int) -> int:
-        """The formulas of the three strategies, one resource."""
+        """Return the score of one resource under the configured strategy."""
         if self.strategy == LEAST:
             return 0 if requested > allocatable else (allocatable - requested) * SCORE_MAX // allocatable
         if self.strategy == MOST:
@@ -154,11 +159,14 @@ class NodeResourcesFit(Plugin):
         return self._shape_score(SCORE_MAX if requested > allocatable else requested * SCORE_MAX // allocatable)
 
     def _shape_score(self, utilization: int) -> int:
-        """Piecewise linear in ints, truncated towards zero."""
+        """Interpolate linearly between the points of the RequestedToCapacityRatio shape, truncating towards zero."""
         before: tuple[int, int] | None = None
         for x, y in self.shape:
             if utilization <= x:
-                return y if before is None else before[1] + int((y - before[1]) * (utilization - before[0]) / (x - before[0]))
+                if before is None:
+                    return y
+                x_before, y_before = before
+                return y_before + int((y - y_before) * (utilization - x_before) / (x - x_before))
             before = (x, y)
         return self.shape[-1][1]
 
@@ -167,28 +175,28 @@ class NodeResourcesFit(Plugin):
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {
             ASSIGNED_POD_DELETE: always,
-            ASSIGNED_POD_SCALE_DOWN: _gives_back,
+            ASSIGNED_POD_SCALE_DOWN: _hint_for_scale_down,
             POD_SCALE_DOWN: always,
-            NODE_ADD: self._has_room,
-            NODE_ALLOCATABLE: self._has_room,
+            NODE_ADD: self._hint_for_node,
+            NODE_ALLOCATABLE: self._hint_for_node,
         }
 
-    def _has_room(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
+    def _hint_for_node(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
         """Queueing hint: the Pod fits the empty node, which is new or has more of a resource that the Pod requests."""
         requested = self._requested(pod)
-        room = _allocatable(new)
-        if not _holds(room, requested):
+        allocatable_now = _allocatable(new)
+        if not _fits_within(allocatable_now, requested):
             return False
         if old is None:
             return True
         before = _allocatable(old)
-        return not _holds(before, requested) or any(room.get(name, 0) > before.get(name, 0) for name in (*requested, PODS))
+        return not _fits_within(before, requested) or any(allocatable_now.get(name, 0) > before.get(name, 0) for name in (*requested, PODS))
 
     def _requested(self, pod: PodInfo) -> dict[str, int]:
         return {name: amount for name, amount in pod.facts.requests.real.items() if amount and not self._is_ignored(name)}
 
 
-def _gives_back(pod: PodInfo, old: Object, new: Object) -> bool:
+def _hint_for_scale_down(pod: PodInfo, old: Object, new: Object) -> bool:
     """Queueing hint: another Pod lowered its request for a resource that this one needs."""
     before, after = requests_of(old["spec"]).real, requests_of(new["spec"]).real
     return any(amount and before.get(name, 0) > after.get(name, 0) for name, amount in pod.facts.requests.real.items())
@@ -198,8 +206,8 @@ def _allocatable(node: Object) -> dict[str, int]:
     return amounts_of((node.get("status") or {}).get("allocatable"))
 
 
-def _holds(room: Mapping[str, int], requested: Mapping[str, int]) -> bool:
-    return room.get(PODS, 0) >= 1 and all(amount <= room.get(name, 0) for name, amount in requested.items())
+def _fits_within(allocatable_now: Mapping[str, int], requested: Mapping[str, int]) -> bool:
+    return allocatable_now.get(PODS, 0) >= 1 and all(amount <= allocatable_now.get(name, 0) for name, amount in requested.items())
 
 
 PLUGIN = NodeResourcesFit

@@ -1,6 +1,6 @@
-"""NodeUnschedulable: a cordoned node takes only Pods that tolerate the taint of that name.
+"""NodeUnschedulable: a cordoned node accepts only Pods that tolerate the taint ``node.kubernetes.io/unschedulable``.
 
-Upstream: plugins/nodeunschedulable/node_unschedulable.go.
+A row is a node's index in the scheduler's node table. Upstream: plugins/nodeunschedulable/node_unschedulable.go.
 """
 
 from collections.abc import Hashable, Mapping
@@ -30,15 +30,15 @@ from kubesim.types import Object
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) were unschedulable",))
 
 
-_tolerated: dict[Hashable, bool] = {}  # by the tolerations of ``NodeRules``
+_tolerates_cache: dict[Hashable, bool] = {}  # keyed by a Pod's tolerations
 
 
 def _tolerates(pod: PodInfo) -> bool:
     key = pod.facts.node_rules.tolerations
-    if key not in _tolerated:
-        make_room(_tolerated, FACTS_MAX)
-        _tolerated[key] = tolerated(UNSCHEDULABLE_TAINT, pod.facts.spec.get("tolerations") or ())
-    return _tolerated[key]
+    if key not in _tolerates_cache:
+        make_room(_tolerates_cache, FACTS_MAX)
+        _tolerates_cache[key] = tolerated(UNSCHEDULABLE_TAINT, pod.facts.spec.get("tolerations") or ())
+    return _tolerates_cache[key]
 
 
 class NodeUnschedulable(Plugin):
@@ -64,13 +64,13 @@ class NodeUnschedulable(Plugin):
         return REJECTION
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        return {NODE_ADD: _is_open, NODE_TAINT: _is_open, POD_TOLERATION: lambda pod, old, new: _tolerates(pod)}
+        return {NODE_ADD: _hint_for_node, NODE_TAINT: _hint_for_node, POD_TOLERATION: lambda pod, old, new: _tolerates(pod)}
 
 
-def _is_open(pod: PodInfo, old: Object | None, new: Object) -> bool:
+def _hint_for_node(pod: PodInfo, old: Object | None, new: Object) -> bool:
     """Queueing hint: the node accepts the Pod now and did not before."""
-    was_closed = old is None or bool((old.get("spec") or {}).get("unschedulable"))
-    return was_closed and (not (new.get("spec") or {}).get("unschedulable") or _tolerates(pod))
+    was_unavailable = old is None or bool((old.get("spec") or {}).get("unschedulable"))
+    return was_unavailable and (not (new.get("spec") or {}).get("unschedulable") or _tolerates(pod))
 
 
 PLUGIN = NodeUnschedulable

@@ -1,4 +1,6 @@
-"""NodeVolumeLimits: a CSI driver attaches only so many volumes to a node, as its CSINode says.
+"""NodeVolumeLimits: enforce the limit that a node's CSINode sets on the number of volumes that each CSI driver can attach.
+
+A volume is identified by (driver, handle). A row is a node's index in the node table. Array suffixes: N all rows, K requested rows.
 
 Upstream: plugins/nodevolumelimits/csi.go.
 """
@@ -32,7 +34,7 @@ from kubesim.scheduler.framework.contract import (
 )
 from kubesim.scheduler.plugins.volumes.claims import claim_of, claim_uses, handles_of, has_storage, migrated, not_found, uses_claim
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.objects import NOTHING
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
@@ -42,7 +44,10 @@ REJECTION = Rejection(UNSCHEDULABLE, ("node(s) exceed max volume count",))
 
 
 class NodeVolumeLimits(Plugin):
-    """Rejects nodes where the Pod's volumes would exceed a driver's limit. Its state is the Pod."""
+    """Rejects nodes where the Pod's volumes would exceed a driver's limit. The filter's state is the Pod.
+
+    Reason code 1 means that a limit is exceeded, and ``1 + n`` that the Pod's n-th claim does not exist.
+    """
 
     name = "NodeVolumeLimits"
     extends = frozenset({"preFilter", "filter"})
@@ -51,40 +56,40 @@ class NodeVolumeLimits(Plugin):
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
-        self._limits: dict[str, tuple[tuple[int, ...], Any]] = {}  # by driver: the versions that they are of, and int64 (row_count,)
-        self._attachments: tuple[tuple[int, ...], Any] = ((), None)  # the same for the number of VolumeAttachments
+        self._limits: dict[str, tuple[tuple[int, ...], Any]] = {}  # by driver: (cache version, the limit of each row)
+        self._attachments: tuple[tuple[int, ...], Any] = ((), None)  # (cache version, the number of VolumeAttachments of each row)
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        return Prepared(pod) if _is_attached(pod.facts.spec) else SKIP
+        return Prepared(pod) if _has_attachable_volume(pod.facts.spec) else SKIP
 
     def filter(self, state: PodInfo, rows: RowsOrAll) -> Ints:
-        missing = self._missing(state)
+        missing = self._missing_claim_number(state)
         if missing:
             return np.full(len(self.table.index(rows)), 1 + missing, np.int64)
-        new = dict.fromkeys(handles_of(state, self.objects))
+        volumes = dict.fromkeys(handles_of(state, self.objects))
         index = self.table.index(rows)
         codes_K = np.zeros(len(index), np.int64)
-        if new:
-            crowded_K = self.table.take(self._crowded(new), rows)
-            codes_K[crowded_K] = [self._code(new, row) for row in index[crowded_K].tolist()]
+        if volumes:
+            near_limit_K = self.table.take(self._may_exceed_limit(volumes), rows)
+            codes_K[near_limit_K] = [self._limit_code(volumes, row) for row in index[near_limit_K].tolist()]
         return codes_K
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
-        """No step while no node is near a limit."""
-        if self._missing(pod):
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
+        """Return no compiled step if no node is near a limit. Otherwise return None, so that ``filter`` is used."""
+        if self._missing_claim_number(pod):
             return None
-        new = dict.fromkeys(handles_of(pod, self.objects)) if self.objects.version("csinodes") else {}
-        return None if new and self._crowded(new).any() else ()
+        volumes = dict.fromkeys(handles_of(pod, self.objects)) if self.objects.version("csinodes") else {}
+        return None if volumes and self._may_exceed_limit(volumes).any() else ()
 
-    def _crowded(self, new: Mapping[tuple[str, str], None]) -> Bools:
+    def _may_exceed_limit(self, volumes: Mapping[tuple[str, str], None]) -> Bools:
         """Return the rows that may exceed a limit, counting every volume and attachment there as distinct: bool (row_count,)."""
-        limits = [limit_N for driver, _ in new if (limit_N := self._limits_of(driver)) is not None]
+        limits = [limit_N for driver, _ in volumes if (limit_N := self._limits_of(driver)) is not None]
         if not limits:
             return np.zeros(self.table.row_count, bool)
-        return self._attachment_counts() + self.table.take(self.table.volume_count_N, None) + len(new) > reduce(np.minimum, limits)
+        return self._attachment_counts() + self.table.take(self.table.volume_count_N, None) + len(volumes) > reduce(np.minimum, limits)
 
     def _attachment_counts(self) -> Any:
         versions = (self.objects.version("volumeattachments"), self.table.label_epoch, self.table.row_count)
@@ -101,29 +106,29 @@ class NodeVolumeLimits(Plugin):
             self._limits[driver] = (versions, np.array(limits, np.int64) if min(limits, default=NO_LIMIT) < NO_LIMIT else None)
         return self._limits[driver][1]
 
-    def _missing(self, pod: PodInfo) -> int:
+    def _missing_claim_number(self, pod: PodInfo) -> int:
         """The number (from 1) of the first claim that does not exist, 0 when all do."""
         uses = claim_uses(pod)
         return next((i + 1 for i, use in enumerate(uses) if claim_of(self.objects, pod.namespace, use.name) is None), 0)
 
     def filter_row(self, state: PodInfo, row: int) -> int:
-        missing = self._missing(state)
-        return 1 + missing if missing else self._code(dict.fromkeys(handles_of(state, self.objects)), row)
+        missing = self._missing_claim_number(state)
+        return 1 + missing if missing else self._limit_code(dict.fromkeys(handles_of(state, self.objects)), row)
 
-    def _code(self, new: Mapping[tuple[str, str], None], row: int) -> int:
+    def _limit_code(self, volumes: Mapping[tuple[str, str], None], row: int) -> int:
         limits = limits_of(self.objects.get("csinodes", self.table.names[row] or ""))
-        if not any(driver in limits for driver, _ in new):
+        if not any(driver in limits for driver, _ in volumes):
             return 0
         used = {handle: None for info in self.table.pods[row].values() for handle in handles_of(info, self.objects)}
-        there = {**used, **dict.fromkeys(self._attached(row))}
+        on_node = {**used, **dict.fromkeys(self._attached_volumes(row))}
         for driver, limit in limits.items():
-            # Only what a Pod there uses is free: a volume of the new Pod that is still attached without one counts twice, as upstream's.
-            wanted = sum(other == driver for other, handle in new if (other, handle) not in used)
-            if wanted and sum(other == driver for other, _ in there) + wanted > limit:
+            # A volume adds nothing if a Pod on the node uses it already. One that is attached but unused counts twice, as upstream.
+            added_count = sum(other == driver for other, handle in volumes if (other, handle) not in used)
+            if added_count and sum(other == driver for other, _ in on_node) + added_count > limit:
                 return 1
         return 0
 
-    def _attached(self, row: int) -> Iterator[tuple[str, str]]:
+    def _attached_volumes(self, row: int) -> Iterator[tuple[str, str]]:
         """(driver, handle) of every VolumeAttachment of the node."""
         for attachment in self.objects.grouped("volumeattachments", _node_of).get(self.table.names[row], NOTHING).values():
             spec = attachment["spec"]
@@ -140,11 +145,11 @@ class NodeVolumeLimits(Plugin):
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {
-            ASSIGNED_POD_DELETE: lambda pod, old, new: _is_attached(old["spec"]),
-            ATTACHMENT_DELETE: _may_free,
+            ASSIGNED_POD_DELETE: lambda pod, old, new: _has_attachable_volume(old["spec"]),
+            ATTACHMENT_DELETE: _hint_for_attachment_delete,
             CLAIM_ADD: uses_claim,
             CSI_NODE_ADD: always,
-            CSI_NODE_UPDATE: _allows_more,
+            CSI_NODE_UPDATE: _has_higher_limit,
         }
 
 
@@ -159,18 +164,18 @@ def limits_of(csi_node: Mapping[str, Any] | None) -> dict[str, int]:
     return {name: count for name, count in counts if count is not None}
 
 
-def _allows_more(pod: PodInfo, old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
+def _has_higher_limit(pod: PodInfo, old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
     before = limits_of(old)
     return any(count > before.get(driver, 0) for driver, count in limits_of(new).items())
 
 
-def _is_attached(spec: Mapping[str, Any]) -> bool:
+def _has_attachable_volume(spec: Mapping[str, Any]) -> bool:
     """Whether any volume of a Pod is one that a driver attaches."""
     volumes = spec.get("volumes") or ()
     return any("persistentVolumeClaim" in volume or "ephemeral" in volume or migrated(volume) is not None for volume in volumes)
 
 
-def _may_free(pod: PodInfo, old: Mapping[str, Any], new: None) -> bool:
+def _hint_for_attachment_delete(pod: PodInfo, old: Mapping[str, Any], new: None) -> bool:
     """Queueing hint: the deleted VolumeAttachment may be of a driver that the Pod needs. A claim's driver is not looked up."""
     drivers = [found[0] for volume in pod.facts.spec.get("volumes") or () if (found := migrated(volume)) is not None]
     return bool(pod.facts.claims) or (old.get("spec") or {}).get("attacher") in drivers

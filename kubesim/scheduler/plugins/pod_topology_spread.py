@@ -1,8 +1,11 @@
-"""PodTopologySpread: hard constraints keep the skew between domains within bounds, soft ones prefer the emptier domains.
+"""PodTopologySpread: hard constraints (``DoNotSchedule``) limit the skew between topology domains, and soft ones (``ScheduleAnyway``)
+prefer the emptier domains.
 
-Pods are counted per row by the table's index; a state sums them up per domain over the nodes that the constraint's policies admit.
+The node table counts the matching Pods per row (a node's index in the table). PreFilter and PreScore sum those counts per domain, over the
+nodes that the constraint's policies admit. The ``*_row`` and ``_reference_*`` methods compute the same results from the objects alone, as
+the reference implementation.
 
-Dimension key: N rows, K asked rows, F feasible rows, C constraints, V values of a topology key (0: absent).
+Array suffixes: N rows, C constraints, V values of a topology key, where index 0 means that the label is absent.
 Upstream: plugins/podtopologyspread/{filtering,scoring,common}.go.
 """
 
@@ -42,49 +45,49 @@ from kubesim.scheduler.framework.contract import (
 )
 from kubesim.scheduler.plugins.taint_toleration import REJECTING, taints_of
 from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.pod_facts import SPREAD, PodInfo
 from kubesim.scheduler.state.pod_index import PodQuery, PodSelector
-from kubesim.scheduler.state.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
-from kubesim.scheduler.state.spread_steps import HOSTNAME, Counted, eligible_N, filter_steps, score_step, with_keys_N
+from kubesim.scheduler.state.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, default_constraints
+from kubesim.scheduler.state.spread_steps import HOSTNAME, CountedConstraints, eligible_N, filter_steps, score_step, with_keys_N
 from kubesim.scheduler.state.toleration import first_untolerated
 
-SKEWED, UNLABELLED = 1, 2
+SKEWED, UNLABELLED = 1, 2  # the filter's reason codes
 REJECTIONS = {
     SKEWED: Rejection(UNSCHEDULABLE, ("node(s) didn't match pod topology spread constraints",)),
     UNLABELLED: Rejection(UNRESOLVABLE, ("node(s) didn't match pod topology spread constraints (missing required label)",)),
 }
 IGNORED = -1  # the raw score of a node that lacks a key
-PARSED_MAX = 2048
-NOTHING_COUNTED = Counted()
+CACHE_ENTRIES_MAX = 2048
+NO_CONSTRAINTS = CountedConstraints()
 
 
 class HardDomains(NamedTuple):
-    """One hard constraint's domains: ``count_V`` Pods (int64), ``counted_V`` whether a node of the domain counts."""
+    """The topology domains of one hard constraint."""
 
     constraint: Constraint
-    counter: Counts
-    count_V: Ints
-    counted_V: Bools
-    minimum: int
-    eligible_N: Bools
+    counter: Counts  # the matching Pods per row
+    count_V: Ints  # the matching Pods per domain
+    counted_V: Bools  # whether the domain has an eligible node
+    minimum: int  # the lowest count of those domains; 0 if there are fewer than minDomains
+    eligible_N: Bools  # the nodes that have all keys and pass the constraint's inclusion policies
 
 
 class HardState(NamedTuple):
-    """All hard constraints of a Pod."""
+    """The filter's state: the domains of each hard constraint of a Pod."""
 
     pod: PodInfo
     domains: tuple[HardDomains, ...]
 
 
 class SoftState(NamedTuple):
-    """All soft constraints: per constraint the domains' counts (None: each node's own) and the weight of a Pod."""
+    """The score's state: a Pod's soft constraints, with one entry per constraint in each tuple."""
 
     pod: PodInfo
     constraints: tuple[Constraint, ...]
     counters: tuple[Counts, ...]
-    count_CV: tuple[Any, ...]
-    weights: tuple[float, ...]
+    count_CV: tuple[Any, ...]  # the matching Pods per domain; None for the hostname key, where each node's own count is used
+    weights: tuple[float, ...]  # what each matching Pod adds to the raw score
     requires_all_keys: bool
     feasible_rows: Ints
 
@@ -104,7 +107,7 @@ class PodTopologySpread(Plugin):
         super().__init__(arguments, handle)
         self._is_system_default = (arguments.get("defaultingType") or "System") == "System"
         self._defaults = SYSTEM_DEFAULTS if self._is_system_default else tuple(arguments.get("defaultConstraints") or ())
-        self._parsed: dict[Hashable, tuple[Counted, Counted, object]] = {}
+        self._parsed: dict[Hashable, tuple[CountedConstraints, CountedConstraints, object]] = {}
 
     def signature(self, pod: PodInfo) -> Hashable:
         hard, soft, _ = self._parse(pod)
@@ -112,28 +115,31 @@ class PodTopologySpread(Plugin):
             return None
         return pod.namespace, hard.constraints, soft.constraints, soft.keys, pod.facts.node_rules
 
-    def _parse(self, pod: PodInfo) -> tuple[Counted, Counted, object]:
-        """The hard and the soft constraints, cached; the third item keeps the identity in the cache key valid."""
-        own, version = pod.facts.spec.get("topologySpreadConstraints"), self.objects.signature_version
-        if not own and not self.objects.selectors["services"].selectors and (pod.owner() or ("",))[0] not in OWNERS:
-            return NOTHING_COUNTED, NOTHING_COUNTED, None
-        key = (pod.group_key(), self.table.index_of_pods.generation, id(own) if own else (pod.owner(), version))
+    def _parse(self, pod: PodInfo) -> tuple[CountedConstraints, CountedConstraints, object]:
+        """Return the Pod's cached hard and soft constraints. The third item keeps alive the object whose id is in the cache key."""
+        specified, version = pod.facts.spec.get("topologySpreadConstraints"), self.objects.signature_version
+        if not specified and not self.objects.selectors["services"].selectors and (pod.owner() or ("",))[0] not in OWNERS:
+            return NO_CONSTRAINTS, NO_CONSTRAINTS, None
+        key = (pod.group_key(), self.table.index_of_pods.generation, id(specified) if specified else (pod.owner(), version))
         found = self._parsed.get(key)
         if found is None:
-            make_room(self._parsed, PARSED_MAX)
-            found = self._parsed[key] = (self._counted(pod, own, HARD), self._counted(pod, own, SOFT), own)
+            make_room(self._parsed, CACHE_ENTRIES_MAX)
+            found = self._parsed[key] = (self._with_counters(pod, specified, HARD), self._with_counters(pod, specified, SOFT), specified)
         return found
 
-    def _counted(self, pod: PodInfo, own: Any, action: str) -> Counted:
-        constraints = compiled(own, action, pod.labels) if own else defaults(self._defaults, action, pod, self.objects)
+    def _with_counters(self, pod: PodInfo, specified: Any, action: str) -> CountedConstraints:
+        if specified:
+            constraints = compiled(specified, action, pod.labels)
+        else:
+            constraints = default_constraints(self._defaults, action, pod, self.objects)
         if not constraints:
-            return NOTHING_COUNTED
-        questions = [constraint.question(pod.namespace) for constraint in constraints]
-        counters = [Counts() if question is None else self.table.index_of_pods.counter(question) for question in questions]
-        keys = [constraint.key for constraint in constraints] if own or not self._is_system_default else []
-        return Counted(constraints, tuple(counters), tuple(keys))
+            return NO_CONSTRAINTS
+        queries = [constraint.pod_query(pod.namespace) for constraint in constraints]
+        counters = [Counts() if query is None else self.table.index_of_pods.counter(query) for query in queries]
+        keys = [constraint.key for constraint in constraints] if specified or not self._is_system_default else []
+        return CountedConstraints(constraints, tuple(counters), tuple(keys))
 
-    def _hard(self, pod: PodInfo) -> tuple[Constraint, ...]:
+    def _hard_constraints(self, pod: PodInfo) -> tuple[Constraint, ...]:
         return self._parse(pod)[0].constraints
 
     def version(self, state: Any) -> Hashable:
@@ -143,7 +149,7 @@ class PodTopologySpread(Plugin):
             return tuple(counter.version for counter in state.counters)
         return None
 
-    def _ids(self, key: str, rows: RowsOrAll = None) -> Ids:
+    def _domain_ids(self, key: str, rows: RowsOrAll = None) -> Ids:
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
@@ -153,30 +159,30 @@ class PodTopologySpread(Plugin):
         if not hard.constraints:
             return SKIP
         pairs = zip(hard.constraints, hard.counters)
-        domains = [self._domains(each, counter, eligible_N(self.table, each, hard.keys, pod)) for each, counter in pairs]
+        domains = [self._hard_domains(each, counter, eligible_N(self.table, each, hard.keys, pod)) for each, counter in pairs]
         return Prepared(HardState(pod, tuple(domains)))
 
-    def _domains(self, constraint: Constraint, counter: Counts, counted_N: Bools) -> HardDomains:
+    def _hard_domains(self, constraint: Constraint, counter: Counts, counted_N: Bools) -> HardDomains:
         size = len(self.table.label_column(constraint.key).values)
-        ids = self._ids(constraint.key)[counted_N]
+        ids = self._domain_ids(constraint.key)[counted_N]
         counted_V = np.zeros(size, bool)
         counted_V[ids] = True
         count_V = np.bincount(ids, counter.dense(self.table.row_count)[counted_N], size).astype(np.int64)  # exact: far below 2**53
-        enough = int(counted_V.sum()) >= constraint.domain_count_min
-        minimum = int(count_V[counted_V].min()) if enough else 0
+        has_min_domains = int(counted_V.sum()) >= constraint.domain_count_min
+        minimum = int(count_V[counted_V].min()) if has_min_domains else 0
         return HardDomains(constraint, counter, count_V, counted_V, minimum, counted_N)
 
     def filter(self, state: HardState, rows: RowsOrAll) -> Ints:
         codes = np.zeros(len(self.table.index(rows)), np.int64)
         for constraint, _, count_V, _, minimum, _ in state.domains:
-            ids = self._ids(constraint.key, rows)
+            ids = self._domain_ids(constraint.key, rows)
             skewed_V = count_V + int(constraint.is_self_matched) - minimum > constraint.max_skew
             skewed_V = np.append(skewed_V, np.zeros(max(0, int(ids.max(initial=0)) + 1 - len(skewed_V)), bool))
             found = np.where(ids == 0, UNLABELLED, np.where(skewed_V[ids], SKEWED, 0))
             codes = np.where(codes == 0, found, codes)
         return codes
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step]:
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step]:
         hard = self._parse(pod)[0]
         return filter_steps(hard, pod, domains) if hard.constraints else ()
 
@@ -186,20 +192,20 @@ class PodTopologySpread(Plugin):
             labels = self.table.labels[row]
             if constraint.key not in labels:
                 return UNLABELLED
-            counts = self._plain_counts(constraint, constraints, state.pod)
+            counts = self._reference_domain_counts(constraint, constraints, state.pod)
             minimum = 0 if len(counts) < constraint.domain_count_min else min(counts.values())
             if counts.get(labels[constraint.key], 0) + constraint.is_self_matched - minimum > constraint.max_skew:
                 return SKEWED
         return 0
 
-    def _plain_counts(self, constraint: Constraint, keyed: tuple[Constraint, ...], pod: PodInfo) -> dict[str, int]:
+    def _reference_domain_counts(self, constraint: Constraint, all_constraints: tuple[Constraint, ...], pod: PodInfo) -> dict[str, int]:
         """Pods per domain, from the objects alone."""
         counts: dict[str, int] = {}
         for row in self.table.node_rows():
             labels = self.table.labels[row]
-            if all(other.key in labels for other in keyed) and self._is_admitted(constraint, pod, row):
+            if all(other.key in labels for other in all_constraints) and self._is_admitted(constraint, pod, row):
                 value = labels[constraint.key]
-                counts[value] = counts.get(value, 0) + self._plain_count(constraint, pod.namespace, row)
+                counts[value] = counts.get(value, 0) + self._reference_row_count(constraint, pod.namespace, row)
         return counts
 
     def _is_admitted(self, constraint: Constraint, pod: PodInfo, row: int) -> bool:
@@ -210,7 +216,7 @@ class PodTopologySpread(Plugin):
         tolerations = pod.facts.spec.get("tolerations") or ()
         return not constraint.honors_taints or first_untolerated(taints_of(node), tolerations, REJECTING) is None
 
-    def _plain_count(self, constraint: Constraint, namespace: str, row: int) -> int:
+    def _reference_row_count(self, constraint: Constraint, namespace: str, row: int) -> int:
         if not constraint.requirements:
             return 0
         matches = Selector(constraint.requirements).matches
@@ -218,25 +224,25 @@ class PodTopologySpread(Plugin):
         return sum(pod.namespace == namespace and not pod.is_terminating and matches(pod.labels) for pod in pods)
 
     def row_counts(self, state: HardState, row: int) -> tuple[int, ...]:
-        return tuple(self._moved(domains.constraint, state.pod.namespace, row) for domains in state.domains)
+        return tuple(self._count_for_pod_changes(domains.constraint, state.pod.namespace, row) for domains in state.domains)
 
-    def _moved(self, constraint: Constraint, namespace: str, row: int) -> int:
+    def _count_for_pod_changes(self, constraint: Constraint, namespace: str, row: int) -> int:
         """Count a row's Pods as upstream's RemovePod does: terminating ones too, and all for an empty selector."""
-        question = PodQuery((PodSelector(frozenset((namespace,)), constraint.requirements),))
-        return self.table.index_of_pods.counter(question).at(row)
+        query = PodQuery((PodSelector(frozenset((namespace,)), constraint.requirements),))
+        return self.table.index_of_pods.counter(query).at(row)
 
     def filter_changed(self, state: HardState, row: int, before: tuple[int, ...]) -> int:
         for domains, count_before in zip(state.domains, before):
             constraint = domains.constraint
-            value = int(self._ids(constraint.key)[row])
+            value = int(self._domain_ids(constraint.key)[row])
             if value == 0:
                 return UNLABELLED
             count_V = domains.count_V
             if domains.eligible_N[row]:
                 count_V = count_V.copy()
-                count_V[value] += self._moved(constraint, state.pod.namespace, row) - count_before
-            enough = int(domains.counted_V.sum()) >= constraint.domain_count_min
-            minimum = int(count_V[domains.counted_V].min()) if enough else 0
+                count_V[value] += self._count_for_pod_changes(constraint, state.pod.namespace, row) - count_before
+            has_min_domains = int(domains.counted_V.sum()) >= constraint.domain_count_min
+            minimum = int(count_V[domains.counted_V].min()) if has_min_domains else 0
             if int(count_V[value]) + constraint.is_self_matched - minimum > constraint.max_skew:
                 return SKEWED
         return 0
@@ -259,11 +265,11 @@ class PodTopologySpread(Plugin):
     def _soft_domains(
         self, constraint: Constraint, counter: Counts, pod: PodInfo, keys: tuple[str, ...], scored_rows: Ints
     ) -> tuple[int, Any]:
-        """How many domains the feasible nodes have, and the Pods in each (None for host names: each node's own)."""
+        """Return the number of domains among ``scored_rows``, and the matching Pods per domain (None for the hostname key)."""
         if constraint.key == HOSTNAME:
             return len(scored_rows), None
         column = self.table.label_column(constraint.key)
-        ids_N = self._ids(constraint.key)
+        ids_N = self._domain_ids(constraint.key)
         empty = column.values.find("")
         if empty > 0:
             ids_N = np.where(ids_N == empty, 0, ids_N)  # a node without the label is in the domain ""
@@ -279,7 +285,7 @@ class PodTopologySpread(Plugin):
         total = np.zeros(len(index), np.float64)
         lacks_key = np.zeros(len(index), bool)
         for constraint, counter, count_V, weight in zip(state.constraints, state.counters, state.count_CV, state.weights):
-            ids = self._ids(constraint.key, rows)
+            ids = self._domain_ids(constraint.key, rows)
             counts = counter.dense(self.table.row_count)[index] if count_V is None else count_V[ids]
             total = np.where(ids != 0, total + (counts * weight + float(constraint.max_skew - 1)), total)
             lacks_key |= ids == 0
@@ -294,35 +300,35 @@ class PodTopologySpread(Plugin):
         total = 0.0
         for constraint in state.constraints:
             if constraint.key in labels:
-                size, count = self._plain_domain(state, constraint, row)
+                size, count = self._reference_soft_domain(state, constraint, row)
                 total += count * math.log(size + 2) + float(constraint.max_skew - 1)
         return math.floor(total) + (total - math.floor(total) >= 0.5)
 
-    def _plain_domain(self, state: SoftState, constraint: Constraint, row: int) -> tuple[int, int]:
-        """(domains among the feasible nodes, Pods in the row's domain), from the objects alone."""
+    def _reference_soft_domain(self, state: SoftState, constraint: Constraint, row: int) -> tuple[int, int]:
+        """Return the number of domains among the feasible nodes, and the number of matching Pods in this row's domain."""
         keys = [other.key for other in state.constraints] if state.requires_all_keys else []
         labels_of, namespace = self.table.labels, state.pod.namespace
         scored = [other for other in state.feasible_rows.tolist() if all(key in labels_of[other] for key in keys)]
         if constraint.key == HOSTNAME:
-            return len(scored), self._plain_count(constraint, namespace, row)
+            return len(scored), self._reference_row_count(constraint, namespace, row)
         values = dict.fromkeys(labels_of[other].get(constraint.key, "") for other in scored)
         value = labels_of[row][constraint.key]
         count = 0
         for other in self.table.node_rows():
-            is_there = labels_of[other].get(constraint.key, "") == value and all(key in labels_of[other] for key in keys)
-            if is_there and self._is_admitted(constraint, state.pod, other):
-                count += self._plain_count(constraint, namespace, other)
+            is_in_domain = labels_of[other].get(constraint.key, "") == value and all(key in labels_of[other] for key in keys)
+            if is_in_domain and self._is_admitted(constraint, state.pod, other):
+                count += self._reference_row_count(constraint, namespace, other)
         return len(values), count
 
-    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
+    def group_scores(self, pod: PodInfo, domains: DomainCache, weight: int) -> Sequence[Step]:
         soft = self._parse(pod)[1]
         return (score_step(soft, pod, domains, weight),) if soft.constraints else ()
 
     def normalize(self, state: SoftState, scores: Ints) -> Ints:
-        counted = scores[scores != IGNORED]
-        if not len(counted):
+        valid_scores = scores[scores != IGNORED]
+        if not len(valid_scores):
             return np.zeros_like(scores)
-        lowest, highest = int(counted.min()), int(counted.max())
+        lowest, highest = int(valid_scores.min()), int(valid_scores.max())
         if highest == 0:
             return np.where(scores == IGNORED, 0, SCORE_MAX)
         return np.where(scores == IGNORED, 0, SCORE_MAX * (highest + lowest - scores) // highest)
@@ -331,33 +337,33 @@ class PodTopologySpread(Plugin):
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {
-            **dict.fromkeys((ASSIGNED_POD_LABEL, POD_LABEL), self._is_counted_otherwise),
-            **dict.fromkeys((ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), self._is_counted),
-            **dict.fromkeys((NODE_ADD, NODE_DELETE, NODE_LABEL, NODE_TAINT), self._moves_domains),
-            POD_TOLERATION: lambda pod, old, new: any(constraint.honors_taints for constraint in self._hard(pod)),
+            **dict.fromkeys((ASSIGNED_POD_LABEL, POD_LABEL), self._hint_for_pod_labels),
+            **dict.fromkeys((ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), self._hint_for_pod),
+            **dict.fromkeys((NODE_ADD, NODE_DELETE, NODE_LABEL, NODE_TAINT), self._hint_for_node),
+            POD_TOLERATION: lambda pod, old, new: any(constraint.honors_taints for constraint in self._hard_constraints(pod)),
         }
 
-    def _is_counted(self, pod: PodInfo, old: Any, new: Any) -> bool:
+    def _hint_for_pod(self, pod: PodInfo, old: Any, new: Any) -> bool:
         """Queueing hint: a hard constraint selects the added or deleted Pod."""
-        return any(self._counts_of(pod, old or new))
+        return any(self._selected_by_constraint(pod, old or new))
 
-    def _is_counted_otherwise(self, pod: PodInfo, old: Any, new: Any) -> bool:
+    def _hint_for_pod_labels(self, pod: PodInfo, old: Any, new: Any) -> bool:
         """Queueing hint: new labels change whether a hard constraint selects the Pod."""
-        return self._counts_of(pod, old) != self._counts_of(pod, new)
+        return self._selected_by_constraint(pod, old) != self._selected_by_constraint(pod, new)
 
-    def _counts_of(self, pod: PodInfo, other: Any) -> list[bool]:
+    def _selected_by_constraint(self, pod: PodInfo, other: Any) -> list[bool]:
         metadata = other["metadata"]
-        is_near = (metadata.get("namespace") or "default") == pod.namespace
+        is_same_namespace = (metadata.get("namespace") or "default") == pod.namespace
         labels = metadata.get("labels") or {}
-        return [is_near and Selector(constraint.requirements).matches(labels) for constraint in self._hard(pod)]
+        return [is_same_namespace and Selector(constraint.requirements).matches(labels) for constraint in self._hard_constraints(pod)]
 
-    def _moves_domains(self, pod: PodInfo, old: Any, new: Any) -> bool:
+    def _hint_for_node(self, pod: PodInfo, old: Any, new: Any) -> bool:
         """Queueing hint: a node with all topology keys was added or deleted, or its values or taints changed."""
-        keys = [constraint.key for constraint in self._hard(pod)]
+        keys = [constraint.key for constraint in self._hard_constraints(pod)]
         before, after = (tuple((((node or {}).get("metadata") or {}).get("labels") or {}).get(key) for key in keys) for node in (old, new))
-        had, has = old is not None and None not in before, new is not None and None not in after
-        if had != has or not has:
-            return had != has
+        had_keys, has_keys = old is not None and None not in before, new is not None and None not in after
+        if had_keys != has_keys or not has_keys:
+            return had_keys != has_keys
         return before != after or taints_of(old) != taints_of(new)
 
 

@@ -1,6 +1,6 @@
-"""TaintToleration: NoSchedule and NoExecute taints reject, PreferNoSchedule taints cost score.
+"""TaintToleration: an untolerated NoSchedule or NoExecute taint rejects a node, and an untolerated PreferNoSchedule taint lowers its score.
 
-Nodes share few distinct sets of taints, so each set is judged once and looked up per row.
+Nodes share few distinct sets of taints, so each set is evaluated once and looked up per row (a node's index in the node table).
 
 Upstream: plugins/tainttoleration/taint_toleration.go.
 """
@@ -43,30 +43,32 @@ REJECTING = (NO_SCHEDULE, NO_EXECUTE)
 
 
 class Tolerations(NamedTuple):
-    """A Pod's tolerations, and those that count for PreferNoSchedule (of that effect, or of any)."""
+    """All tolerations of a Pod, and those that can match a PreferNoSchedule taint because they have that effect or none."""
 
-    every: tuple[Toleration, ...]
-    preferring: tuple[Toleration, ...]
+    all_effects: tuple[Toleration, ...]
+    for_scoring: tuple[Toleration, ...]
 
     def code(self, taints: tuple[Taint, ...]) -> int:
-        """0 when nothing rejects."""
-        return int(first_untolerated(taints, self.every, REJECTING) is not None)
+        """Return the filter's reason code: 1 if a NoSchedule or NoExecute taint is not tolerated, else 0."""
+        return int(first_untolerated(taints, self.all_effects, REJECTING) is not None)
 
     def intolerable_count(self, taints: tuple[Taint, ...]) -> int:
         """How many PreferNoSchedule taints are not tolerated."""
-        return sum(taint[2] == PREFER_NO_SCHEDULE and not tolerated(taint, self.preferring) for taint in taints)
+        return sum(taint[2] == PREFER_NO_SCHEDULE and not tolerated(taint, self.for_scoring) for taint in taints)
 
 
-_known: dict[Hashable, Tolerations] = {}  # by the tolerations of ``NodeRules``: a replay builds a spec only when it is read
+# Keyed by a Pod's parsed tolerations. A hit avoids reading ``facts.spec``, which a trace replay builds only on first access.
+_tolerations_cache: dict[Hashable, Tolerations] = {}
 
 
 def _tolerations(pod: PodInfo) -> Tolerations:
     key = pod.facts.node_rules.tolerations
-    if key not in _known:
-        make_room(_known, FACTS_MAX)
-        every = tuple(pod.facts.spec.get("tolerations") or ())
-        _known[key] = Tolerations(every, tuple(t for t in every if (t.get("effect") or PREFER_NO_SCHEDULE) == PREFER_NO_SCHEDULE))
-    return _known[key]
+    if key not in _tolerations_cache:
+        make_room(_tolerations_cache, FACTS_MAX)
+        tolerations = tuple(pod.facts.spec.get("tolerations") or ())
+        for_scoring = tuple(t for t in tolerations if (t.get("effect") or PREFER_NO_SCHEDULE) == PREFER_NO_SCHEDULE)
+        _tolerations_cache[key] = Tolerations(tolerations, for_scoring)
+    return _tolerations_cache[key]
 
 
 def taints_of(node: Object) -> tuple[Taint, ...]:
@@ -89,7 +91,7 @@ class TaintToleration(Plugin):
         return Prepared(_tolerations(pod))
 
     def filter(self, state: Tolerations, rows: RowsOrAll) -> Ints:
-        return self._by_set(state.code, rows)
+        return self._evaluate_per_taint_set(state.code, rows)
 
     def filter_row(self, state: Tolerations, row: int) -> int:
         node = self.table.nodes[row]
@@ -102,25 +104,25 @@ class TaintToleration(Plugin):
         return _tolerations(pod)
 
     def score(self, state: Tolerations, rows: RowsOrAll) -> Ints:
-        return self._by_set(state.intolerable_count, rows)
+        return self._evaluate_per_taint_set(state.intolerable_count, rows)
 
     def score_row(self, state: Tolerations, row: int) -> int:
         node = self.table.nodes[row]
         return state.intolerable_count(taints_of(node)) if node is not None else 0
 
-    def _by_set(self, judge: Callable[[tuple[Taint, ...]], int], rows: RowsOrAll) -> Ints:
-        """Evaluate only the taint sets in use. Taints with timestamps in their values leave many unused ones behind."""
+    def _evaluate_per_taint_set(self, evaluate: Callable[[tuple[Taint, ...]], int], rows: RowsOrAll) -> Ints:
+        """Return ``evaluate(taints)`` for each row. Only the sets in use are evaluated: taints with timestamps leave many unused sets."""
         sets, ids = self.table.taint_sets, self.table.take(self.table.taint_set_N, rows)
-        judged = np.bincount(ids, minlength=1)
-        for number in judged.nonzero()[0].tolist():
-            judged[number] = judge(sets[number])
-        return judged[ids]
+        result_by_set = np.bincount(ids, minlength=1)
+        for number in result_by_set.nonzero()[0].tolist():
+            result_by_set[number] = evaluate(sets[number])
+        return result_by_set[ids]
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        return {NODE_ADD: _is_tolerated, NODE_TAINT: _is_tolerated, POD_TOLERATION: always}
+        return {NODE_ADD: _hint_for_node, NODE_TAINT: _hint_for_node, POD_TOLERATION: always}
 
 
-def _is_tolerated(pod: PodInfo, old: Object | None, new: Object) -> bool:
+def _hint_for_node(pod: PodInfo, old: Object | None, new: Object) -> bool:
     """Queueing hint: the Pod tolerates the node's taints now and did not before."""
     tolerations = _tolerations(pod)
     if old is not None and not tolerations.code(taints_of(old)):

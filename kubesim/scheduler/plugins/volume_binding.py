@@ -1,5 +1,8 @@
-"""VolumeBinding: a bound claim limits a Pod to the nodes that can use its volume. A WaitForFirstConsumer claim needs a matching volume or a
-provisioner there.
+"""VolumeBinding: a bound PersistentVolumeClaim limits a Pod to the nodes that can use its volume. An unbound WaitForFirstConsumer claim
+needs a matching volume or a provisioner on the node.
+
+A *reach* is a set of nodes, given as node selector terms. A row is a node's index in the node table, and ``_K`` arrays have one entry per
+requested row.
 
 Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """
@@ -60,22 +63,22 @@ from kubesim.scheduler.plugins.volumes.claims import (
 )
 from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
 from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.node_selector import requirements_match_rows
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 from kubesim.types import Object
 
-CONFLICT, NO_VOLUME, NO_SPACE, GONE = 1, 2, 4, 8
-TEXTS = {
+CONFLICT, NO_VOLUME, NO_SPACE, VOLUME_MISSING = 1, 2, 4, 8  # the bits of the filter's reason code
+MESSAGES = {
     CONFLICT: "node(s) didn't match PersistentVolume's node affinity",
     NO_VOLUME: "node(s) didn't find available persistent volumes to bind",
     NO_SPACE: "node(s) did not have enough free storage",
-    GONE: "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)",
+    VOLUME_MISSING: "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)",
 }
 BIND_TIMEOUT_SECONDS = 600
 DRIVER_UPDATE = ClusterEvent("csidrivers", "Update")
 CAPACITY_ADD, CAPACITY_UPDATE = ClusterEvent("csistoragecapacities", "Add"), ClusterEvent("csistoragecapacities", "Update")
-IMMEDIATE = "pod has unbound immediate PersistentVolumeClaims"
+UNBOUND_IMMEDIATE_MESSAGE = "pod has unbound immediate PersistentVolumeClaims"
 
 
 class Claims(NamedTuple):
@@ -116,7 +119,7 @@ class VolumeBinding(Plugin):
         found = []
         for use in uses:
             claim = claim_of(self.objects, pod.namespace, use.name)
-            problem = _problem(pod, use.name, use.is_ephemeral, claim)
+            problem = _claim_problem(pod, use.name, use.is_ephemeral, claim)
             if problem:
                 return Rejection(UNRESOLVABLE, (problem,))
             assert claim is not None
@@ -124,32 +127,35 @@ class VolumeBinding(Plugin):
         bound = [claim for claim in found if is_bound(claim)]
         unbound = [claim for claim in found if not is_bound(claim)]
         if any(claim["spec"].get("volumeName") or not waits_for_consumer(self.objects, claim) for claim in unbound):
-            return Rejection(UNRESOLVABLE, (IMMEDIATE,))
+            return Rejection(UNRESOLVABLE, (UNBOUND_IMMEDIATE_MESSAGE,))
         return Prepared(Claims(tuple(bound), tuple(sorted(unbound, key=requested_bytes))))
 
     def filter(self, state: Claims, rows: RowsOrAll) -> Ints:
         codes_K = self._bound_codes(state, rows) | self._waiting_codes(state, rows)
         return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
-        """Return one mask per volume topology, if each claim is bound or can only be provisioned."""
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
+        """Return the filter as compiled steps, one cached mask per reach. Return None unless each claim is bound or can only be
+        provisioned.
+        """
         outcome = self.pre_filter(pod)
         if not isinstance(outcome, Prepared):
             return () if isinstance(outcome, Skip) else None
-        objects, (bound, waiting) = self.objects, outcome.state
+        objects = self.objects
+        bound, waiting = outcome.state
         volumes = [objects.get("persistentvolumes", claim["spec"]["volumeName"]) for claim in bound]
         needed = [() if volume is None else reach_of(volume) for volume in volumes]
         for claim in waiting:
             if _selected_node(claim) or volumes_for(objects, claim):
                 return None
             needed += (provisioning_reach(class_of(objects, claim)), capacity_reach(objects, claim))
-        return [step for reach in needed for step in domains.mask((self.name, reach), partial(self._unreached, reach))]
+        return [step for reach in needed for step in domains.mask((self.name, reach), partial(self._out_of_reach, reach))]
 
-    def _unreached(self, reach: Reach) -> Any:
-        return ~self._reached(reach, None)
+    def _out_of_reach(self, reach: Reach) -> Any:
+        return ~self._in_reach(reach, None)
 
-    def _reached(self, reach: Reach, rows: RowsOrAll) -> Bools:
-        """``reaches`` for many rows: bool (K,)."""
+    def _in_reach(self, reach: Reach, rows: RowsOrAll) -> Bools:
+        """Return whether each row is in a reach: bool (K,)."""
         reached_K = np.zeros(len(self.table.index(rows)), bool)
         for term in reach:
             reached_K |= requirements_match_rows(term, self.table, rows)
@@ -161,9 +167,9 @@ class VolumeBinding(Plugin):
         for claim in reversed(state.bound):
             volume = self.objects.get("persistentvolumes", claim["spec"]["volumeName"])
             if volume is None:
-                codes_K[:] = GONE
+                codes_K[:] = VOLUME_MISSING
             else:
-                codes_K[~self._reached(reach_of(volume), rows)] = CONFLICT
+                codes_K[~self._in_reach(reach_of(volume), rows)] = CONFLICT
         return codes_K
 
     def _waiting_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
@@ -175,14 +181,14 @@ class VolumeBinding(Plugin):
             return np.where(index == row, self.bindings(state, row).code if row >= 0 else NO_VOLUME, NO_VOLUME)
         taken: dict[str, Any] = {}  # volume -> the rows where an earlier claim has it
         for claim in state.waiting:
-            wanting_K = codes_K == 0
+            unmatched_K = codes_K == 0
             for volume in volumes_for(self.objects, claim):
                 name = volume["metadata"]["name"]
-                gets_K = wanting_K & self._reached(reach_of(volume), rows) & ~taken.get(name, np.False_)
-                taken[name] = gets_K | taken.get(name, np.False_)
-                wanting_K &= ~gets_K
-            codes_K[wanting_K & ~self._reached(capacity_reach(self.objects, claim), rows)] = NO_SPACE
-            codes_K[wanting_K & ~self._reached(provisioning_reach(class_of(self.objects, claim)), rows)] = NO_VOLUME
+                matched_K = unmatched_K & self._in_reach(reach_of(volume), rows) & ~taken.get(name, np.False_)
+                taken[name] = matched_K | taken.get(name, np.False_)
+                unmatched_K &= ~matched_K
+            codes_K[unmatched_K & ~self._in_reach(capacity_reach(self.objects, claim), rows)] = NO_SPACE
+            codes_K[unmatched_K & ~self._in_reach(provisioning_reach(class_of(self.objects, claim)), rows)] = NO_VOLUME
         return codes_K
 
     def filter_row(self, state: Claims, row: int) -> int:
@@ -195,7 +201,7 @@ class VolumeBinding(Plugin):
         for claim in state.bound:
             volume = self.objects.get("persistentvolumes", claim["spec"]["volumeName"])
             if volume is None:
-                return GONE
+                return VOLUME_MISSING
             if not node_matches(volume, labels):
                 return CONFLICT
         return 0
@@ -212,8 +218,8 @@ class VolumeBinding(Plugin):
         for claim, selected in chosen:
             if selected:
                 continue
-            left = (volume for volume in volumes_for(self.objects, claim) if volume["metadata"]["name"] not in taken)
-            volume = next((volume for volume in left if node_matches(volume, labels)), None)
+            unused = (volume for volume in volumes_for(self.objects, claim) if volume["metadata"]["name"] not in taken)
+            volume = next((volume for volume in unused if node_matches(volume, labels)), None)
             if volume is None:
                 provisioned.append(claim)
             else:
@@ -230,7 +236,7 @@ class VolumeBinding(Plugin):
         return 0
 
     def rejection(self, state: Any, code: int) -> Rejection:
-        return Rejection(UNRESOLVABLE, tuple(text for bit, text in TEXTS.items() if code & bit))
+        return Rejection(UNRESOLVABLE, tuple(text for bit, text in MESSAGES.items() if code & bit))
 
     def bindings_for(self, pod: PodInfo, row: int) -> Bindings:
         """Return ``bindings`` for the chosen node; empty if the Pod has no unbound claim."""
@@ -243,7 +249,7 @@ class VolumeBinding(Plugin):
         """Skip scoring: upstream's feature gate StorageCapacityScoring is off."""
         return SKIP
 
-    # ---- after the choice ----------------------------------------------------------------------------------------------------
+    # ---- after node selection ------------------------------------------------------------------------------------------------
 
     def concerns(self, pod: PodInfo) -> bool:
         return pod.facts.has_claims
@@ -268,23 +274,23 @@ class VolumeBinding(Plugin):
 
     def pre_bind(self, pod: PodInfo, row: int) -> Steps | None:
         writes = self._reserved.get(pod.uid) if self._reserved else None
-        return self._steps(pod.uid, writes) if writes is not None else None
+        return self._write_bindings(pod.uid, writes) if writes is not None else None
 
-    def _steps(self, uid: str, writes: VolumeWrites) -> Steps:
+    def _write_bindings(self, uid: str, writes: VolumeWrites) -> Steps:
         rejection = yield from writes.steps()
         if rejection is None:
             self._reserved.pop(uid, None)
         return rejection
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        anything = (NODE_ADD, NODE_LABEL, VOLUME_ADD, VOLUME_UPDATE, CLASS_ADD, CSI_NODE_ADD, CAPACITY_ADD)
+        unconditional = (NODE_ADD, NODE_LABEL, VOLUME_ADD, VOLUME_UPDATE, CLASS_ADD, CSI_NODE_ADD, CAPACITY_ADD)
         return {
-            **dict.fromkeys(anything, always),
+            **dict.fromkeys(unconditional, always),
             **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), uses_claim),
             CLASS_UPDATE: lambda pod, old, new: (old.get("allowedTopologies") or None) != (new.get("allowedTopologies") or None),
             CSI_NODE_UPDATE: lambda pod, old, new: migrated_plugins(old) != migrated_plugins(new),
-            DRIVER_UPDATE: _no_longer_measured,
-            CAPACITY_UPDATE: _has_grown,
+            DRIVER_UPDATE: _stopped_reporting_capacity,
+            CAPACITY_UPDATE: _has_more_capacity,
         }
 
 
@@ -293,20 +299,20 @@ def _selected_node(claim: Object) -> str:
     return (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE) or ""
 
 
-def _has_grown(pod: PodInfo, old: Object, new: Object) -> bool:
+def _has_more_capacity(pod: PodInfo, old: Object, new: Object) -> bool:
     """Queueing hint: the driver can provision a larger volume than before."""
     before, after = largest_volume(old), largest_volume(new)
     return after is not None and (before is None or after > before)
 
 
-def _no_longer_measured(pod: PodInfo, old: Object, new: Object) -> bool:
+def _stopped_reporting_capacity(pod: PodInfo, old: Object, new: Object) -> bool:
     """Queueing hint: the driver of one of the Pod's inline volumes stopped reporting its capacity."""
     drivers = [volume["csi"]["driver"] for volume in pod.facts.spec.get("volumes") or () if "csi" in volume]
     was, now = ((driver.get("spec") or {}).get("storageCapacity") for driver in (old, new))
     return new["metadata"]["name"] in drivers and bool(was) and not now
 
 
-def _problem(pod: PodInfo, name: str, is_ephemeral: bool, claim: Mapping[str, Any] | None) -> str:
+def _claim_problem(pod: PodInfo, name: str, is_ephemeral: bool, claim: Mapping[str, Any] | None) -> str:
     """Why a Pod with this claim cannot be scheduled anywhere, or ""."""
     if claim is None:
         if is_ephemeral:

@@ -1,6 +1,7 @@
-"""VolumeRestrictions: disks that can be mounted once, and claims that one Pod at a time may use (ReadWriteOncePod).
+"""VolumeRestrictions: reject nodes where an inline disk of the Pod conflicts with another Pod's, and reject every node while another Pod
+uses one of its ReadWriteOncePod claims.
 
-Upstream: plugins/volumerestrictions/volume_restrictions.go.
+A row is a node's index in the scheduler's node table. Upstream: plugins/volumerestrictions/volume_restrictions.go.
 """
 
 from collections.abc import Hashable, Mapping
@@ -29,14 +30,17 @@ from kubesim.scheduler.plugins.volumes.claims import EXCLUSIVE, claim_of, claim_
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
-DISK, CLAIM = 1, 2
-IN_USE = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
-REJECTIONS = {DISK: Rejection(UNSCHEDULABLE, ("node(s) had no available disk",)), CLAIM: Rejection(UNSCHEDULABLE, (IN_USE,))}
+DISK_CONFLICT, CLAIM_IN_USE = 1, 2  # the filter's reason codes
+IN_USE_MESSAGE = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
+REJECTIONS = {
+    DISK_CONFLICT: Rejection(UNSCHEDULABLE, ("node(s) had no available disk",)),
+    CLAIM_IN_USE: Rejection(UNSCHEDULABLE, (IN_USE_MESSAGE,)),
+}
 DISK_KINDS = ("gcePersistentDisk", "awsElasticBlockStore", "rbd", "iscsi")
 Volume = Mapping[str, Any]
 
 
-class Restricted(NamedTuple):
+class RestrictedVolumes(NamedTuple):
     """A Pod's inline disks, and its ReadWriteOncePod claims as "namespace/name"."""
 
     disks: tuple[Volume, ...]
@@ -67,38 +71,41 @@ class VolumeRestrictions(Plugin):
         disks = tuple(v for v in pod.facts.spec.get("volumes") or () if any(kind in v for kind in DISK_KINDS))
         if not disks and not any(self.table.claims.count(claim) for claim in exclusive):
             return SKIP
-        return Prepared(Restricted(disks, tuple(exclusive)))
+        return Prepared(RestrictedVolumes(disks, tuple(exclusive)))
 
-    def filter(self, state: Restricted, rows: RowsOrAll) -> Ints:
+    def filter(self, state: RestrictedVolumes, rows: RowsOrAll) -> Ints:
         index = self.table.index(rows)
-        code = CLAIM if any(self.table.claims.count(claim) for claim in state.exclusive) else 0
+        code = CLAIM_IN_USE if any(self.table.claims.count(claim) for claim in state.exclusive) else 0
         codes = np.full(len(index), code, np.int64)
         if state.disks:
-            codes[[self._has_conflict(state, row) for row in index.tolist()]] = DISK
+            codes[[self._has_conflict(state, row) for row in index.tolist()]] = DISK_CONFLICT
         return codes
 
-    def _has_conflict(self, state: Restricted, row: int) -> bool:
+    def _has_conflict(self, state: RestrictedVolumes, row: int) -> bool:
         others = [v for info in self.table.pods[row].values() for v in info.facts.spec.get("volumes") or ()]
         return any(conflict(disk, other) for disk in state.disks for other in others)
 
-    def row_counts(self, state: Restricted, row: int) -> tuple[int, int]:
-        """How many of the exclusive claims are in use, and how often the Pods there name one."""
-        return sum(self.table.claims.count(claim) > 0 for claim in state.exclusive), self._named(state, row)
+    def row_counts(self, state: RestrictedVolumes, row: int) -> tuple[int, int]:
+        """Return how many of the ReadWriteOncePod claims are in use, and how often the Pods of this row refer to one."""
+        return sum(self.table.claims.count(claim) > 0 for claim in state.exclusive), self._claim_reference_count(state, row)
 
-    def filter_changed(self, state: Restricted, row: int, before: tuple[int, int]) -> int:
-        """Count as upstream does: each claim in use is a conflict, and each removed Pod that names it, in any namespace, cancels one."""
+    def filter_changed(self, state: RestrictedVolumes, row: int, before: tuple[int, int]) -> int:
+        """Return the reason code of a row after preemption or nomination has removed or added Pods there.
+
+        As upstream, each claim in use is one conflict, and each removed Pod with a claim of that name, in any namespace, cancels one.
+        """
         if self._has_conflict(state, row):
-            return DISK
-        used, named = before
-        return CLAIM if used + self._named(state, row) - named > 0 else 0
+            return DISK_CONFLICT
+        in_use_count, references_before = before
+        return CLAIM_IN_USE if in_use_count + self._claim_reference_count(state, row) - references_before > 0 else 0
 
-    def _named(self, state: Restricted, row: int) -> int:
+    def _claim_reference_count(self, state: RestrictedVolumes, row: int) -> int:
         names = [claim.partition("/")[2] for claim in state.exclusive]
         return sum(claim in names for info in self.table.pods[row].values() for claim in info.facts.claims)
 
-    def filter_row(self, state: Restricted, row: int) -> int:
+    def filter_row(self, state: RestrictedVolumes, row: int) -> int:
         if self._has_conflict(state, row):
-            return DISK
+            return DISK_CONFLICT
         in_use = {
             f"{info.namespace}/{use.name}"
             for other in range(self.table.row_count)
@@ -106,7 +113,7 @@ class VolumeRestrictions(Plugin):
             for use in claim_uses(info)
             if not use.is_ephemeral
         }
-        return CLAIM if any(claim in in_use for claim in state.exclusive) else 0
+        return CLAIM_IN_USE if any(claim in in_use for claim in state.exclusive) else 0
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTIONS[code]
@@ -123,31 +130,31 @@ def _shares_a_disk(pod: PodInfo, old: Volume, new: None) -> bool:
     """Queueing hint: the deleted Pod held a conflicting disk, or a claim of this Pod."""
     if (old["metadata"].get("namespace") or "default") != pod.namespace:
         return False
-    mine, its = (spec.get("volumes") or () for spec in (pod.facts.spec, old["spec"]))
-    held = [volume["persistentVolumeClaim"]["claimName"] for volume in its if "persistentVolumeClaim" in volume]
-    return any(claim in held for claim in pod.facts.claims) or any(conflict(one, other) for one in mine for other in its)
+    mine, theirs = (spec.get("volumes") or () for spec in (pod.facts.spec, old["spec"]))
+    their_claims = [volume["persistentVolumeClaim"]["claimName"] for volume in theirs if "persistentVolumeClaim" in volume]
+    return any(claim in their_claims for claim in pod.facts.claims) or any(conflict(one, other) for one in mine for other in theirs)
 
 
 def conflict(one: Volume, other: Volume) -> bool:
     """Whether two inline disks cannot be on one node."""
     if "gcePersistentDisk" in one and "gcePersistentDisk" in other:
-        mine, its = one["gcePersistentDisk"], other["gcePersistentDisk"]
-        return mine["pdName"] == its["pdName"] and not (mine.get("readOnly") and its.get("readOnly"))
+        mine, theirs = one["gcePersistentDisk"], other["gcePersistentDisk"]
+        return mine["pdName"] == theirs["pdName"] and not (mine.get("readOnly") and theirs.get("readOnly"))
     if "awsElasticBlockStore" in one and "awsElasticBlockStore" in other:
         return bool(one["awsElasticBlockStore"]["volumeID"] == other["awsElasticBlockStore"]["volumeID"])
     if "iscsi" in one and "iscsi" in other:
-        mine, its = one["iscsi"], other["iscsi"]
-        return mine["iqn"] == its["iqn"] and not (mine.get("readOnly") and its.get("readOnly"))
+        mine, theirs = one["iscsi"], other["iscsi"]
+        return mine["iqn"] == theirs["iqn"] and not (mine.get("readOnly") and theirs.get("readOnly"))
     if "rbd" in one and "rbd" in other:
         return _images_conflict(one["rbd"], other["rbd"])
     return False
 
 
-def _images_conflict(mine: Volume, its: Volume) -> bool:
-    if not any(monitor in (its.get("monitors") or ()) for monitor in mine.get("monitors") or ()):
+def _images_conflict(mine: Volume, theirs: Volume) -> bool:
+    if not any(monitor in (theirs.get("monitors") or ()) for monitor in mine.get("monitors") or ()):
         return False
-    is_same = (mine.get("pool") or "rbd", mine.get("image")) == (its.get("pool") or "rbd", its.get("image"))
-    return is_same and not (mine.get("readOnly") and its.get("readOnly"))
+    is_same = (mine.get("pool") or "rbd", mine.get("image")) == (theirs.get("pool") or "rbd", theirs.get("image"))
+    return is_same and not (mine.get("readOnly") and theirs.get("readOnly"))
 
 
 PLUGIN = VolumeRestrictions

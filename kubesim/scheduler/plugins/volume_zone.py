@@ -1,4 +1,6 @@
-"""VolumeZone: a bound volume with zone or region labels goes only to nodes of one of these zones.
+"""VolumeZone: a Pod whose bound volume has zone or region labels fits only on nodes in one of those zones or regions.
+
+A row is a node's index in the node table, and ``_K`` arrays have one entry per requested row.
 
 Upstream: plugins/volumezone/volume_zone.go.
 """
@@ -40,21 +42,21 @@ from kubesim.scheduler.plugins.volumes.claims import (
     waits_for_consumer,
 )
 from kubesim.scheduler.state.arrays import Ints, RowsOrAll
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.node_selector import Requirement, requirements_match_rows
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
 ZONE_REJECTION = Rejection(UNRESOLVABLE, ("node(s) had no available volume zone",))
-GENERAL_KEY = {
+STABLE_KEY_OF = {
     "failure-domain.beta.kubernetes.io/zone": "topology.kubernetes.io/zone",
     "failure-domain.beta.kubernetes.io/region": "topology.kubernetes.io/region",
 }
-KEYS = (*GENERAL_KEY, *GENERAL_KEY.values())
-Demand = tuple[str, frozenset[str]]
+KEYS = (*STABLE_KEY_OF, *STABLE_KEY_OF.values())
+ZoneLabel = tuple[str, frozenset[str]]  # (label key, the values that the volume allows)
 
 
 class VolumeZone(Plugin):
-    """Filters by the zone and region labels of bound volumes. Its state is (key, values) per label."""
+    """Filters by the zone and region labels of bound volumes. A node without any such label passes."""
 
     name = "VolumeZone"
     extends = frozenset({"preFilter", "filter"})
@@ -65,7 +67,7 @@ class VolumeZone(Plugin):
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        demands: list[Demand] = []
+        zone_labels: list[ZoneLabel] = []
         for use in claim_uses(pod):
             if use.is_ephemeral:
                 continue
@@ -75,16 +77,16 @@ class VolumeZone(Plugin):
             name = claim["spec"].get("volumeName") or ""
             volume = self.objects.get("persistentvolumes", name)
             if not name:
-                problem = self._unbound(claim)
+                problem = self._unbound_claim_problem(claim)
                 if problem:
                     return _unresolvable(problem)
             elif volume is None:
                 return _unresolvable(not_found("persistentvolume", name))
             else:
-                demands += demands_of(volume)
-        return Prepared(tuple(demands)) if demands else SKIP
+                zone_labels += zone_labels_of(volume)
+        return Prepared(tuple(zone_labels)) if zone_labels else SKIP
 
-    def _unbound(self, claim: Mapping[str, Any]) -> str:
+    def _unbound_claim_problem(self, claim: Mapping[str, Any]) -> str:
         """Return the rejection message for an unbound claim, or "" if its class is WaitForFirstConsumer."""
         name = class_name_of(claim)
         if not name:
@@ -93,26 +95,28 @@ class VolumeZone(Plugin):
             return not_found("storageclass.storage.k8s.io", name)
         return "" if waits_for_consumer(self.objects, claim) else "PersistentVolume had no name"
 
-    def filter(self, state: tuple[Demand, ...], rows: RowsOrAll) -> Ints:
-        def having(key: str, operator: str, values: Iterable[str] = ()) -> Any:
+    def filter(self, state: tuple[ZoneLabel, ...], rows: RowsOrAll) -> Ints:
+        def matching_rows(key: str, operator: str, values: Iterable[str] = ()) -> Any:
             return requirements_match_rows((Requirement(key, operator, tuple(sorted(values))),), self.table, rows)
 
-        wrong_K = np.zeros(len(self.table.index(rows)), bool)
+        mismatch_K = np.zeros(len(self.table.index(rows)), bool)
         for key, values in state:
-            wrong_K |= np.where(having(key, "Exists"), having(key, "NotIn", values), having(GENERAL_KEY.get(key, key), "NotIn", values))
-        return (wrong_K & np.any([having(key, "Exists") for key in KEYS], axis=0)).astype(np.int64)
+            stable_key = STABLE_KEY_OF.get(key, key)  # a node without the beta label is checked by its stable equivalent
+            has_key_K = matching_rows(key, "Exists")
+            mismatch_K |= np.where(has_key_K, matching_rows(key, "NotIn", values), matching_rows(stable_key, "NotIn", values))
+        return (mismatch_K & np.any([matching_rows(key, "Exists") for key in KEYS], axis=0)).astype(np.int64)
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
+    def group_filters(self, pod: PodInfo, domains: DomainCache) -> Sequence[Step] | None:
         outcome = self.pre_filter(pod)
         if isinstance(outcome, Prepared):
             return domains.mask((self.name, outcome.state), lambda: self.filter(outcome.state, None))
         return () if isinstance(outcome, Skip) else None
 
-    def filter_row(self, state: tuple[Demand, ...], row: int) -> int:
+    def filter_row(self, state: tuple[ZoneLabel, ...], row: int) -> int:
         labels = self.table.labels[row]
         if not any(key in labels for key in KEYS):
             return 0
-        return int(any(labels.get(key, labels.get(GENERAL_KEY.get(key, key))) not in values for key, values in state))
+        return int(any(labels.get(key, labels.get(STABLE_KEY_OF.get(key, key))) not in values for key, values in state))
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return ZONE_REJECTION
@@ -122,15 +126,15 @@ class VolumeZone(Plugin):
             **dict.fromkeys((NODE_ADD, NODE_LABEL, VOLUME_ADD), always),
             **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), names_claim),
             CLASS_ADD: lambda pod, old, new: new.get("volumeBindingMode") == WAIT_FOR_CONSUMER,
-            VOLUME_UPDATE: lambda pod, old, new: demands_of(old) != demands_of(new),
+            VOLUME_UPDATE: lambda pod, old, new: zone_labels_of(old) != zone_labels_of(new),
         }
 
 
-def demands_of(volume: Mapping[str, Any]) -> list[Demand]:
+def zone_labels_of(volume: Mapping[str, Any]) -> list[ZoneLabel]:
     """Return a volume's zone labels. A value may list several zones, joined by ``__``; one with an empty part is ignored."""
     labels = volume["metadata"].get("labels") or {}
-    demands = [(key, frozenset(part.strip() for part in labels[key].split("__"))) for key in KEYS if key in labels]
-    return [(key, values) for key, values in demands if "" not in values]
+    zone_labels = [(key, frozenset(part.strip() for part in labels[key].split("__"))) for key in KEYS if key in labels]
+    return [(key, values) for key, values in zone_labels if "" not in values]
 
 
 def _unresolvable(text: str) -> Rejection:

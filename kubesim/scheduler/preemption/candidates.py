@@ -15,14 +15,17 @@ PRIORITY_OFFSET = 2**31  # makes every priority positive, so that fewer victims 
 
 
 class Candidate(NamedTuple):
-    """A node where the Pod would fit without ``victims`` (most important first; ``violation_count`` of them violate a budget)."""
+    """A node where the Pod would fit after evicting ``victims``, which are sorted most important first.
+
+    ``row`` is the node's index in the node table. ``violation_count`` is how many of the evictions violate a PodDisruptionBudget.
+    """
 
     row: int
     node_name: str
     victims: "tuple[PodInfo, ...]"
     violation_count: int
 
-    def measures(self) -> tuple[int, int, int, int, int]:
+    def ranking_key(self) -> tuple[int, int, int, int, int]:
         """The sort key, lowest first: PDB violations, highest victim priority, priority sum, victim count, negated start time."""
         highest = self.victims[0].facts.priority
         priority_sum = sum(info.facts.priority + PRIORITY_OFFSET for info in self.victims)
@@ -40,7 +43,7 @@ class Budgets:
         self._objects = objects
 
     def version(self) -> int:
-        """Return a number that changes with every budget."""
+        """Return a number that changes whenever any PodDisruptionBudget does."""
         return self._objects.version(BUDGETS)
 
     def exist(self) -> bool:
@@ -48,21 +51,28 @@ class Budgets:
         return bool(self._objects.selectors[BUDGETS].selectors)
 
     def order(self, pods: list[PodInfo]) -> tuple[list[PodInfo], int]:
-        """Move the Pods whose eviction would violate a budget to the front, so that they are reprieved first; also return their number."""
-        left: dict[str, int] = {}  # the disruptions that each budget still allows
+        """Move the Pods whose eviction would violate a PodDisruptionBudget to the front. Return the new list and the number of such Pods.
+
+        Preemption tries to reprieve (spare) the Pods in this order.
+        """
+        allowed: dict[str, int] = {}  # the disruptions that each budget still allows
         violating: list[PodInfo] = []
         others: list[PodInfo] = []
         for info in pods:
-            (violating if self._violates(info, left) else others).append(info)
+            (violating if self._violates(info, allowed) else others).append(info)
         return violating + others, len(violating)
 
-    def _violates(self, info: PodInfo, left: dict[str, int]) -> bool:
-        budgets, violates = self._objects.selectors[BUDGETS], False
-        for key in budgets.selecting(info.namespace, info.labels) if info.labels else ():
+    def _violates(self, info: PodInfo, allowed: dict[str, int]) -> bool:
+        """Charge the Pod's eviction to each budget that selects it, and return whether that exceeds one."""
+        if not info.labels:
+            return False
+        budgets = self._objects.selectors[BUDGETS]
+        violates = False
+        for key in budgets.selecting(info.namespace, info.labels):
             status = (self._objects.get(BUDGETS, key) or {}).get("status") or {}
             if not budgets.selectors[key].is_empty and info.name not in (status.get("disruptedPods") or ()):
-                left[key] = left.get(key, status.get("disruptionsAllowed") or 0) - 1
-                violates |= left[key] < 0
+                allowed[key] = allowed.get(key, status.get("disruptionsAllowed") or 0) - 1
+                violates |= allowed[key] < 0
         return violates
 
 
@@ -72,7 +82,7 @@ def importance(info: PodInfo) -> tuple[int, int]:
 
 
 def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:
-    """Return the Pods below a priority in the order in which they are reprieved, and how many of the first would violate a budget."""
+    """Return the Pods below ``priority`` in the order in which preemption tries to spare them, and how many would violate a budget."""
     pods = sorted((info for info in on_node if info.facts.priority < priority), key=importance)
     budgets = Budgets(objects)
     return budgets.order(pods) if budgets.exist() else (pods, 0)

@@ -1,4 +1,4 @@
-"""Extenders and preemption: each that has a ``preemptVerb`` may drop candidates, or name other victims.
+"""Call the scheduler extenders during preemption. Each extender with a ``preemptVerb`` may drop candidate nodes or name other victims.
 
 Upstream: pkg/scheduler/framework/preemption/preemption.go (callExtenders), pkg/scheduler/extender.go (ProcessPreemption).
 """
@@ -16,48 +16,48 @@ class ExtenderFailed(Exception):
     """An extender that is not ignorable failed or returned an invalid response."""
 
 
-def asked(pod: PodInfo, extenders: Iterable[ExtenderPlugin]) -> list[ExtenderPlugin]:
+def preempting_extenders(pod: PodInfo, extenders: Iterable[ExtenderPlugin]) -> list[ExtenderPlugin]:
     """Return the extenders that have a ``preemptVerb`` and are interested in this Pod."""
-    return [found for found in extenders if found.extender.preempt_verb and found.is_interested(pod)]
+    return [plugin for plugin in extenders if plugin.extender.preempt_verb and plugin.is_interested(pod)]
 
 
-def through_extenders(
+def call_extenders(
     pod: PodInfo, candidates: Iterable[Candidate], extenders: Sequence[ExtenderPlugin], table: NodeTable
 ) -> list[Candidate]:
-    """Pass the candidates through each extender; return the remaining ones in row order. Raises ExtenderFailed."""
-    left = {candidate.node_name: candidate for candidate in candidates}
+    """Pass the candidates through each extender; return the remaining ones in node table order. Raises ExtenderFailed."""
+    remaining = {candidate.node_name: candidate for candidate in candidates}
     for plugin in extenders:
         try:
-            left = _ask(pod, left, plugin, table)
+            remaining = _call_preempt_verb(pod, remaining, plugin, table)
         except (OSError, ExtenderFailed) as error:
             if not plugin.extender.is_ignorable:
                 raise ExtenderFailed(str(error)) from error
-        if not left:
+        if not remaining:
             break
-    return sorted(left.values(), key=lambda candidate: candidate.row)
+    return sorted(remaining.values(), key=lambda candidate: candidate.row)
 
 
-def _ask(pod: PodInfo, left: Mapping[str, Candidate], plugin: ExtenderPlugin, table: NodeTable) -> dict[str, Candidate]:
+def _call_preempt_verb(pod: PodInfo, remaining: Mapping[str, Candidate], plugin: ExtenderPlugin, table: NodeTable) -> dict[str, Candidate]:
     if plugin.extender.knows_nodes:
-        met = {name: _victims(found, [{"uid": info.uid} for info in found.victims]) for name, found in left.items()}
-        body: Object = {"pod": pod.obj, "nodeNameToMetaVictims": met}
+        meta_victims = {name: _victims_body(each, [{"uid": info.uid} for info in each.victims]) for name, each in remaining.items()}
+        body: Object = {"pod": pod.obj, "nodeNameToMetaVictims": meta_victims}
     else:
-        whole = {name: _victims(found, [info.obj for info in found.victims]) for name, found in left.items()}
-        body = {"pod": pod.obj, "nodeNameToVictims": whole}
-    answer = plugin.post(plugin.extender.preempt_verb, body) or {}
+        full_victims = {name: _victims_body(candidate, [info.obj for info in candidate.victims]) for name, candidate in remaining.items()}
+        body = {"pod": pod.obj, "nodeNameToVictims": full_victims}
+    response = plugin.post(plugin.extender.preempt_verb, body) or {}
     kept: dict[str, Candidate] = {}
-    for name, victims in (answer.get("nodeNameToMetaVictims") or {}).items():
-        found = _candidate(name, victims or {}, plugin, table)
-        if found is not None:
-            kept[name] = found
+    for name, victims in (response.get("nodeNameToMetaVictims") or {}).items():
+        candidate = _parse_candidate(name, victims or {}, plugin, table)
+        if candidate is not None:
+            kept[name] = candidate
     return kept
 
 
-def _victims(candidate: Candidate, pods: list[Object]) -> Object:
+def _victims_body(candidate: Candidate, pods: list[Object]) -> Object:
     return {"pods": pods, "numPDBViolations": candidate.violation_count}
 
 
-def _candidate(name: str, victims: Object, plugin: ExtenderPlugin, table: NodeTable) -> Candidate | None:
+def _parse_candidate(name: str, victims: Object, plugin: ExtenderPlugin, table: NodeTable) -> Candidate | None:
     """Parse one node of an extender's response. Return None if it has no victims and the extender is ignorable."""
     row, url = table.find(name), plugin.extender.url
     if row < 0:

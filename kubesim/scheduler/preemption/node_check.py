@@ -1,7 +1,7 @@
-"""Run the filters for one node while Pods are added to it or removed from it.
+"""Run a Pod's filters on one node while other Pods are added to it or removed from it, for preemption and nominated Pods.
 
-Upstream clones NodeInfo and the cycle state (the AddPod and RemovePod hooks). Here the node table itself is changed inside
-``NodeTable.trial``, so plugins need no hooks.
+Upstream clones NodeInfo and the cycle state, and calls the AddPod and RemovePod hooks. Here the node's row in the node table is changed
+inside ``NodeTable.trial``, which restores it afterwards, so plugins need no hooks.
 
 Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """
@@ -31,8 +31,8 @@ class NodeCheck:
         self._rows = np.array([row], np.int64)
         self._name: str = state.table.names[row] or ""
         self._nominated = nominator.before(pod, self._name) if len(nominator) else []
-        self._before: list[Any] = [
-            plugin.row_counts(kept, row) if plugin.filter_scope is Scope.CLUSTER else None for plugin, kept in state.filters
+        self._counts_before: list[Any] = [
+            plugin.row_counts(plugin_state, row) if plugin.filter_scope is Scope.CLUSTER else None for plugin, plugin_state in state.filters
         ]
         self._is_changed = False
 
@@ -52,17 +52,17 @@ class NodeCheck:
             added = [pod.copy() for pod in self._nominated]
             for pod in added:
                 self.add(pod)
-            found = self._first()
+            found = self._first_rejection()
             for pod in reversed(added):
                 self.remove(pod)
             if found is not None:
                 return found
-        return self._first()
+        return self._first_rejection()
 
-    def _first(self) -> tuple[int, int] | None:
+    def _first_rejection(self) -> tuple[int, int] | None:
         for index, (plugin, state) in enumerate(self._filters):
             if plugin.filter_scope is Scope.CLUSTER and self._is_changed:
-                code = plugin.filter_changed(state, self._row, self._before[index])
+                code = plugin.filter_changed(state, self._row, self._counts_before[index])
             else:
                 code = int(plugin.filter(state, self._rows)[0])
             if code:
@@ -71,16 +71,17 @@ class NodeCheck:
 
 
 def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:
-    """The rows with a nominated Pod that may matter to this Pod's filters by more than its requests. O(nominated Pods).
+    """Return the rows with a nominated Pod that may affect this Pod's filters other than through its resource requests.
 
-    None if a filter reads other Pods in a way that is not known here.
+    Such rows are called entangled, and need a ``NodeCheck``.
+Return None, meaning any row, if a filter reads other Pods in a way that this function does not model. O(nominated Pods).
     """
-    if state.reads_only_amounts:
+    if state.reads_only_resource_totals:
         return []
     spread = compiled(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
-    known = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
-    reading = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
-    if any(plugin.name not in known or plugin in state.framework.custom for plugin in reading):
+    understood = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
+    pod_readers = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
+    if any(plugin.name not in understood or plugin in state.framework.custom for plugin in pod_readers):
         return None
     selectors = [selector_of(constraint.requirements) for constraint in spread]
     selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != WEIGHTED]
@@ -89,7 +90,7 @@ def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) ->
         if (pod.facts.host_ports and other.facts.host_ports) or (pod.facts.volume_count and other.facts.volume_count):
             return True
         terms = other.facts.terms(other.namespace)
-        repels = any(term.kind == REQUIRED_ANTI and selector_of(term.requirements).matches(pod.labels) for term in terms)
-        return repels or any(selector.matches(other.labels) for selector in selectors)
+        has_anti_affinity = any(term.kind == REQUIRED_ANTI and selector_of(term.requirements).matches(pod.labels) for term in terms)
+        return has_anti_affinity or any(selector.matches(other.labels) for selector in selectors)
 
     return [state.table.find(name) for name in nominator.nodes() if any(map(matters, nominator.on(name)))]

@@ -1,9 +1,10 @@
 """Account for nominated Pods: a Pod must pass the filters with the node's nominated Pods of equal or higher priority added.
 
-Where only resource fit matters, the nominated requests are kept in arrays and all nodes are checked in one compiled pass. Any other node
-with nominated Pods gets a ``NodeCheck``.
+Where only resource fit matters, the nominated requests are kept in arrays and all nodes are checked in one compiled pass. On any other node
+with nominated Pods, a ``NodeCheck`` adds those Pods temporarily and runs all filters.
 
-Dimension key: N rows. Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
+A row is a node's index in the node table, and ``_N`` arrays have one entry per row. Upstream: pkg/scheduler/framework/runtime/framework.go
+(RunFilterPluginsWithNominatedPods).
 """
 
 from collections.abc import Callable, Iterator
@@ -14,7 +15,7 @@ import numpy as np
 
 from kubesim._core.scheduler.placement import Rows
 from kubesim.api.memo import make_room
-from kubesim.scheduler.framework.diagnosis import OUTSIDE, Diagnosis
+from kubesim.scheduler.framework.diagnosis import EXCLUDED, Diagnosis
 from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.arrays import Floats, Ints
@@ -25,7 +26,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 PRIORITIES_MAX = 16
 
 
-class Load(NamedTuple):
+class NominatedUsage(NamedTuple):
     """The requests and the count, by node, of the nominated Pods at or above one priority."""
 
     rows: Rows
@@ -38,47 +39,47 @@ class Nominations:
     def __init__(self, table: NodeTable, nominator: Nominator) -> None:
         self.nominator = nominator
         self._table = table
-        self._loads: dict[int, Load] = {}  # by the lowest priority
+        self._usage_by_priority: dict[int, NominatedUsage] = {}  # by the lowest priority that is included
         self._version: object = None
 
-    def close(self, totals_N: Floats, pod: PodInfo, state_of_pod: Callable[[], SignatureState]) -> None:
-        """Set the totals to -inf on the feasible rows where nominated Pods leave no room for this one."""
-        with self._load_of_others(pod) as load:
-            rows = np.flatnonzero((load.count_N > 0) & (totals_N > -np.inf))
+    def mark_infeasible(self, totals_N: Floats, pod: PodInfo, state_of_pod: Callable[[], SignatureState]) -> None:
+        """Mark as infeasible, by setting their total score to -inf, the rows where this Pod does not fit beside the nominated Pods."""
+        with self._usage_of_others(pod) as usage:
+            rows = np.flatnonzero((usage.count_N > 0) & (totals_N > -np.inf))
             if not len(rows):
                 return
             state = state_of_pod()
-            totals_N[list(self._tried(state, pod, self._entangled(state, pod, rows)))] = -np.inf
-            for _, _, kernel in state.kernels_of_filters:
-                totals_N[rows[kernel.codes(rows, load.rows) != 0]] = -np.inf
+            totals_N[list(self._run_node_checks(state, pod, self._needing_node_check(state, pod, rows)))] = -np.inf
+            for _, _, kernel in state.filter_kernels:
+                totals_N[rows[kernel.codes(rows, usage.rows) != 0]] = -np.inf
 
     def diagnosis(self, state: SignatureState, pod: PodInfo) -> Diagnosis:
         """The state's diagnosis with the nominated Pods added."""
         if not len(self.nominator) or state.pre_filter is not None:
             return state.diagnosis()
-        with self._load_of_others(pod) as load:
-            in_amounts = state.diagnose(load.rows)
-            if state.reads_only_amounts:
-                return in_amounts
-            rows = self._entangled(state, pod, np.flatnonzero(load.count_N))
-            return in_amounts.changed(self._tried(state, pod, rows[in_amounts.filter_N[rows] != OUTSIDE]))
+        with self._usage_of_others(pod) as usage:
+            by_resources = state.diagnose(usage.rows)
+            if state.reads_only_resource_totals:
+                return by_resources
+            rows = self._needing_node_check(state, pod, np.flatnonzero(usage.count_N))
+            return by_resources.changed(self._run_node_checks(state, pod, rows[by_resources.filter_N[rows] != EXCLUDED]))
 
-    def _entangled(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
+    def _needing_node_check(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
         """Return those of ``rows`` that need a ``NodeCheck``, because more than the nominated Pods' requests matters."""
         found = entangled_rows(state, pod, self.nominator)
         return rows if found is None else rows[np.isin(rows, found)]
 
     def fits(self, state: SignatureState, pod: PodInfo, node_name: str) -> bool:
-        """Whether one node takes the Pod."""
+        """Return whether the Pod fits on one node, counting the Pods that are nominated to it."""
         row = self._table.find(node_name)
         if row < 0 or state.pre_filter is not None:
             return False
         if state.is_decided_by_kernels(row) and not self.nominator.before(pod, node_name):
             return not state.verdict(row)[1]
-        return not self._tried(state, pod, np.array([row]))
+        return not self._run_node_checks(state, pod, np.array([row]))
 
-    def _tried(self, state: SignatureState, pod: PodInfo, rows: Ints) -> dict[int, tuple[int, int]]:
-        """Row -> (filter, code) of the rows that reject the Pod."""
+    def _run_node_checks(self, state: SignatureState, pod: PodInfo, rows: Ints) -> dict[int, tuple[int, int]]:
+        """Run all filters on each row with its nominated Pods. Return row -> (filter index, code) for the rows that reject the Pod."""
         verdicts = {}
         for row in rows.tolist():
             with self._table.trial(row):
@@ -88,44 +89,47 @@ class Nominations:
         return verdicts
 
     @contextmanager
-    def _load_of_others(self, pod: PodInfo) -> Iterator[Load]:
+    def _usage_of_others(self, pod: PodInfo) -> Iterator[NominatedUsage]:
+        """Yield the usage that counts against a Pod, with the Pod's own nomination subtracted for the duration of the block."""
         priority, node_name = pod.facts.priority, self.nominator.node_of(pod.uid)
         self._table.demand(pod.facts)
         self._drop_stale()
-        load = self._loads.get(priority) or self._new_load(priority)
-        own = [other for other in self.nominator.on(node_name) if other.uid == pod.uid and other.facts.priority >= priority]
-        self._add(load, own, node_name, -1)
+        usage = self._usage_by_priority.get(priority) or self._new_usage(priority)
+        own_nomination = [other for other in self.nominator.on(node_name) if other.uid == pod.uid and other.facts.priority >= priority]
+        self._add(usage, own_nomination, node_name, -1)
         try:
-            yield load
+            yield usage
         finally:
-            self._add(load, own, node_name, 1)
+            self._add(usage, own_nomination, node_name, 1)
 
-    def _new_load(self, priority: int) -> Load:
+    def _new_usage(self, priority: int) -> NominatedUsage:
         table = self._table
         if self._on_change not in self.nominator.listeners:
             self.nominator.listeners.append(self._on_change)
         used_NR, nominal_N2, count_N = map(np.zeros_like, (table.used_NR, table.nominal_used_N2, table.pod_count_N))
-        load = Load(Rows(table.allocatable_NR, used_NR, nominal_N2, count_N, table.pod_count_max_N, table.alive_N), count_N)
+        usage = NominatedUsage(Rows(table.allocatable_NR, used_NR, nominal_N2, count_N, table.pod_count_max_N, table.alive_N), count_N)
         for name in self.nominator.nodes():
-            self._add(load, [pod for pod in self.nominator.on(name) if pod.facts.priority >= priority], name, 1)
-        make_room(self._loads, PRIORITIES_MAX)
-        self._loads[priority] = load
-        return load
+            self._add(usage, [pod for pod in self.nominator.on(name) if pod.facts.priority >= priority], name, 1)
+        make_room(self._usage_by_priority, PRIORITIES_MAX)
+        self._usage_by_priority[priority] = usage
+        return usage
 
     def _on_change(self, pod: PodInfo, node_name: str) -> None:
         self._table.demand(pod.facts)  # may widen the table
         self._drop_stale()
-        for priority, load in self._loads.items():
+        for priority, usage in self._usage_by_priority.items():
             if pod.facts.priority >= priority:
-                self._add(load, [pod], node_name, 1 if pod.uid in self.nominator else -1)
+                self._add(usage, [pod], node_name, 1 if pod.uid in self.nominator else -1)
 
     def _drop_stale(self) -> None:
         version = (self._table.label_epoch, self._table.used_NR.shape)
         if version != self._version:
             self._version = version
-            self._loads.clear()
+            self._usage_by_priority.clear()
 
-    def _add(self, load: Load, pods: list[PodInfo], node_name: str, sign: int) -> None:
+    def _add(self, usage: NominatedUsage, pods: list[PodInfo], node_name: str, sign: int) -> None:
         row = self._table.find(node_name)
-        for pod in pods if row >= 0 else ():
-            load.rows.add(row, self._table.demand(pod.facts), sign)
+        if row < 0:
+            return
+        for pod in pods:
+            usage.rows.add(row, self._table.demand(pod.facts), sign)

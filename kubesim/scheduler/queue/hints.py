@@ -1,4 +1,6 @@
-"""Queueing hints: which unschedulable Pods an event may help.
+"""Queueing hints are the plugin callbacks that decide whether an event may make an unschedulable Pod schedulable.
+
+This module builds the compiled index that groups similar waiting Pods, so that each hint runs once per group.
 
 Upstream: pkg/scheduler/backend/queue (isPodWorthRequeuing).
 """
@@ -14,9 +16,9 @@ from kubesim.scheduler.state.pod_facts import DEVICES, PodFacts
 from kubesim.scheduler.state.pod_index import GroupKey
 
 Hints = Mapping[str, Mapping[ClusterEvent, list[tuple[str, Hint]]]]  # scheduler name -> event -> (plugin, hint)
-Group = tuple[PodFacts, tuple[str, ...], GroupKey, str]
+Group = tuple[PodFacts, tuple[str, ...], GroupKey, str]  # the key of a group of similar Pods
 
 
 def hint_groups(hints: Hints | Callable[[], Hints]) -> HintGroups:
-    """Return an empty index of waiting Pods. ``hints`` may be a function, which is called when the first is needed."""
+    """Return an empty index of waiting Pods. ``hints`` may be a function, which is called when the hints are first needed."""
     return HintGroups(hints, OWN_CLAIM_HINTS, claim_keys, partial(key_of, "persistentvolumeclaims"), DEVICES)

@@ -1,16 +1,17 @@
-"""The scheduling queue: Pods to try now, Pods in back-off, Pods that wait for an event, and gated Pods. Pure: time is an argument.
+"""The scheduling queue: Pods to try now, Pods in back-off, Pods that wait for an event, and gated Pods. Callers pass in the time.
 
     add -> active -> pop -> (in flight) -> done | fail
     fail -> waiting (for an event that may help)  -> back-off or active
     fail without a rejecting plugin (an error)    -> error back-off
 
 - The active queue is ordered by priority, highest first, then by the time of entry.
-- A back-off lasts 1 s * 2^(failures - 1), at most 10 s, and ends on a whole second. Errors are counted apart.
+- A back-off lasts 1 s * 2^(failures - 1), at most 10 s, and ends on a whole second. Errors have a separate count.
 - When no Pod is active, the first one in back-off is popped early, unless it backs off after an error.
 - Events that happen while a Pod is in flight are recorded, and count if it fails.
 - A Pod that has waited for more than five minutes is retried anyway. That is checked every 30 s while any Pod waits.
 
-An entry of the active or back-off queue may be a cohort, which stands for many Pods (``_core/scheduler/waiting.pyx``).
+An entry of the active or back-off queue may be a cohort: many unschedulable Pods that move as one (``_core/scheduler/waiting.pyx``).
+Each member of a cohort has a slot in the ``Backlog``, which finds the members that may fit now.
 
 Upstream: pkg/scheduler/backend/queue (scheduling_queue.go, active_queue.go, backoff_queue.go).
 """
@@ -25,12 +26,12 @@ from kubesim.scheduler.queue.hints import Hints, hint_groups
 from kubesim.scheduler.queue.queued_pod import ACTIVE, BACKOFF, ERROR_BACKOFF, GATED, IN_FLIGHT, WAITING, Cohort
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-Gate = Callable[[PodInfo], tuple[str, str] | None]
-SortKey = Callable[[PodInfo, int], Any]  # (Pod, since when it waits) -> its place among others, the smallest first
+Gate = Callable[[PodInfo], tuple[str, str] | None]  # runs PreEnqueue: (plugin name, message) if the Pod is gated
+SortKey = Callable[[PodInfo, int], Any]  # (Pod, when it was queued) -> its sort key; the smallest is popped first
 
 
 class SchedulingQueue(Queue):
-    """The compiled queue, with a check of its invariants. The checks every 30 s count from ``start_ns``."""
+    """The compiled queue, with a check of its invariants. The 30 s intervals of the periodic retry count from ``start_ns``."""
 
     __slots__ = ()
 
@@ -46,7 +47,7 @@ class SchedulingQueue(Queue):
         super().__init__(config, gate, hint_groups(hints), start_ns, sort_key, backlog)
 
     def check(self) -> None:
-        """Verify that every Pod is in exactly the place it says. Raises AssertionError. O(n)."""
+        """Verify that every Pod is in exactly the part of the queue that its ``place`` names. Raises AssertionError. O(Pods)."""
         live = {ACTIVE: self.active.pods(), BACKOFF: self.backoff.pods(), ERROR_BACKOFF: self.error_backoff.pods()}
         for uid, queued in self.pods.items():
             assert queued.info.uid == uid
@@ -61,7 +62,7 @@ class SchedulingQueue(Queue):
         self._check_waiting([entry for entries in live.values() for entry in entries if isinstance(entry, Cohort)])
 
     def _check_waiting(self, requeued: list[Cohort]) -> None:
-        """Each waiting Pod is an entry, or a member of one cohort that waits or was requeued."""
+        """Verify that each waiting Pod is either an entry itself, or a member of exactly one waiting or requeued cohort."""
         waiting, pods = self.waiting, [queued for queued in self.pods.values() if queued.place == WAITING]
         singles = [queued for queued in pods if queued.slot < 0]
         self.hints.check(singles)

@@ -1,4 +1,4 @@
-"""A profile's plugins, instantiated and run in numpy: the reference cycle, its decision and its explanation."""
+"""Instantiate a profile's plugins and run them in numpy: the reference scheduling cycle, its result and its explanation."""
 
 from kubesim.scheduler.runtime.cycle import States
 from kubesim.scheduler.runtime.framework import Framework

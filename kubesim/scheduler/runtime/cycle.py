@@ -1,9 +1,10 @@
 """Run a scheduling cycle with the numpy plugins, giving each node's rejection and each plugin's scores.
 
-Pods that fit are placed by ``placer.py`` instead. This cycle diagnoses unschedulable Pods, serves preemption and explanations, and is the
-reference that the compiled cycle is tested against.
+Pods that fit are placed by the faster compiled cycle (``placer.py``). This cycle diagnoses unschedulable Pods, serves preemption and
+explanations, and is the reference that the compiled cycle is tested against. Pods with an equal signature (the parts of a Pod that the
+plugins read) share one state.
 
-Dimension key: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go.
+A row is a node's index in the node table. Array suffixes: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go.
 """
 
 from collections.abc import Hashable
@@ -25,44 +26,49 @@ CHANGED_ROWS_SHARE = 64  # if more than 1/64 of the rows changed, diagnose all r
 
 
 class SignatureState:
-    """The cycle state after PreFilter, shared by all Pods with one signature. With ``is_plain``, no cached result is used.
+    """The cycle state after PreFilter, shared by all Pods with one signature. With ``bypasses_caches``, no cached result is used.
 
     Attributes:
         filters: (plugin, state) of each filter that was not skipped.
-        pre_filter: (plugin, rejection) if PreFilter rejected the Pod.
-        node_names: the only nodes that PreFilter allows, or None.
-        kernels_of_filters: (plugin, state, kernel) of the filters that read only a node's resource totals.
-        reads_only_amounts: no other filter reads Pods.
-        memo: what PostFilter plugins keep; dropped when PreFilter runs again.
+        pre_filter: (plugin name, rejection) if PreFilter rejected the Pod.
+        node_names: The only nodes that PreFilter allows, or None.
+        filter_kernels: (plugin, state, kernel) of each filter that has a kernel: a compiled check of a node's resource totals.
+        reads_only_resource_totals: Every filter either has a kernel or reads only the Node object.
+        memo: A cache for PostFilter plugins, emptied when PreFilter runs again.
     """
 
-    def __init__(self, framework: Framework, pod: PodInfo, is_plain: bool = False) -> None:
+    def __init__(self, framework: Framework, pod: PodInfo, bypasses_caches: bool = False) -> None:
         self.framework = framework
         self.table = framework.table
         self.pod = pod.copy()  # assuming a Pod modifies the caller's PodInfo
-        self.is_plain = is_plain
+        self.bypasses_caches = bypasses_caches
         self._build()
 
     def _build(self) -> None:
         self.memo: dict[Any, Any] = {}
-        self._diagnosis: tuple[tuple[int, int], Diagnosis] | None = None
-        self._node_open: tuple[int, Any] = (-1, None)
+        self._diagnosis: tuple[tuple[int, int], Diagnosis] | None = None  # ((end of node_log, end of pod_log), diagnosis at that time)
+        self._node_filter_results: tuple[int, Any] = (-1, None)  # (end of node_log, whether each row passes the NODE-scoped filters)
         states = self._pre_filter()
         plugins = self.framework.plugins_for(self.pod).filter if self.pre_filter is None else ()
         pairs = [(plugin, states.get(plugin.name)) for plugin in plugins]
-        self._watched = [(plugin, state) for plugin, state in pairs if plugin.filter_scope is Scope.CLUSTER]
+        self._cluster_scoped = [(plugin, state) for plugin, state in pairs if plugin.filter_scope is Scope.CLUSTER]
         self.filters: list[tuple[Plugin, Any]] = [(plugin, state) for plugin, state in pairs if not isinstance(state, Skip)]
-        reading = [(plugin, state, plugin.filter_kernel(state)) for plugin, state in self.filters if plugin.filter_scope is not Scope.NODE]
-        self.kernels_of_filters: list[tuple[Plugin, Any, FitKernel]] = [(p, state, kernel) for p, state, kernel in reading if kernel]
-        self.reads_only_amounts = len(self.kernels_of_filters) == len(reading)
-        self._reads_cluster = self.pre_filter is not None or any(plugin.filter_scope is Scope.CLUSTER for plugin, _, _ in reading)
+        pod_readers = [
+            (plugin, state, plugin.filter_kernel(state)) for plugin, state in self.filters if plugin.filter_scope is not Scope.NODE
+        ]
+        self.filter_kernels: list[tuple[Plugin, Any, FitKernel]] = [(p, state, kernel) for p, state, kernel in pod_readers if kernel]
+        self.reads_only_resource_totals = len(self.filter_kernels) == len(pod_readers)
+        self._reads_cluster = self.pre_filter is not None or any(plugin.filter_scope is Scope.CLUSTER for plugin, _, _ in pod_readers)
         self._version = self._current_version()
 
     def _pre_filter(self) -> dict[str, Any]:
-        """Run PreFilter; the states by plugin. An Unresolvable rejection stops at once; of others the last is kept."""
+        """Run PreFilter and return the states by plugin name.
+
+        An unresolvable rejection stops the loop. Of several resolvable rejections, the last is kept.
+        """
         self.pre_filter: tuple[str, Rejection] | None = None
         self.node_names: frozenset[str] | None = None
-        self.names_plugins: tuple[str, ...] = ()
+        self.restricting_plugins: tuple[str, ...] = ()
         states: dict[str, Any] = {}
         for plugin in self.framework.plugins_for(self.pod).pre_filter:
             outcome = states[plugin.name] = plugin.pre_filter(self.pod)
@@ -70,11 +76,11 @@ class SignatureState:
                 states[plugin.name], names = outcome
                 if names is not None:
                     self.node_names = names if self.node_names is None else self.node_names & names
-                    self.names_plugins = (*self.names_plugins, plugin.name)
+                    self.restricting_plugins = (*self.restricting_plugins, plugin.name)
             elif isinstance(outcome, Rejection):
                 self.pre_filter = (plugin.name, outcome)
                 if outcome.code == UNRESOLVABLE:
-                    self.names_plugins = ()
+                    self.restricting_plugins = ()
                     break
         return states
 
@@ -86,8 +92,11 @@ class SignatureState:
         return plugin in plugins
 
     def _current_version(self) -> object:
+        """Return a token that changes whenever PreFilter must run again."""
         table, pod = self.table, self.pod
-        versions = [plugin.skip_version(pod) if isinstance(state, Skip) else plugin.version(state) for plugin, state in self._watched]
+        versions = [
+            plugin.skip_version(pod) if isinstance(state, Skip) else plugin.version(state) for plugin, state in self._cluster_scoped
+        ]
         position = self._reads_cluster and (table.node_log.end, table.pod_log.end, pod.group_key())
         return table.layout, table.index_of_pods.generation, versions, position
 
@@ -101,26 +110,26 @@ class SignatureState:
 
     def is_decided_by_kernels(self, row: int) -> bool:
         """Whether the row passes all filters on the Node object, so that only resource fit can reject it."""
-        if not self.reads_only_amounts:
+        if not self.reads_only_resource_totals:
             return False
-        if self._node_open[0] != self.table.node_log.end or row >= len(self._node_open[1]):
-            open_N = self.table.named_N(self.node_names) & (self.pre_filter is None)
+        if self._node_filter_results[0] != self.table.node_log.end or row >= len(self._node_filter_results[1]):
+            passes_N = self.table.named_N(self.node_names) & (self.pre_filter is None)
             for plugin, state in self.filters:
                 if plugin.filter_scope is Scope.NODE:
-                    open_N &= self.framework.answers.codes(plugin, self.pod, state).values_N[: len(open_N)] == 0
-            self._node_open = (self.table.node_log.end, open_N)
-        return bool(self._node_open[1][row])
+                    passes_N &= self.framework.answers.codes(plugin, self.pod, state).values_N[: len(passes_N)] == 0
+            self._node_filter_results = (self.table.node_log.end, passes_N)
+        return bool(self._node_filter_results[1][row])
 
     def verdict(self, row: int) -> tuple[int, int]:
         """Return (filter index, code) for a row for which ``is_decided_by_kernels`` holds."""
         for index, (plugin, _) in enumerate(self.filters):
-            for asked, _, kernel in self.kernels_of_filters:
-                if asked is plugin and (code := kernel.at(row)):
+            for kernel_plugin, _, kernel in self.filter_kernels:
+                if kernel_plugin is plugin and (code := kernel.at(row)):
                     return index, code
         return FITS, 0
 
     def failure(self) -> CycleError | None:
-        """The error of a filter that failed on a node, which ends the cycle."""
+        """Return the error of a filter that failed on some node, or None. Such an error ends the cycle."""
         return self.diagnosis().failure() if any(plugin.may_fail for plugin, _ in self.filters) else None
 
     def diagnosis(self) -> Diagnosis:
@@ -131,25 +140,29 @@ class SignatureState:
         return self._diagnosis[1]
 
     def diagnose(self, nominated: Rows | None = None) -> Diagnosis:
-        """A new diagnosis, with the ``nominated`` amounts counted as used. O(N)."""
-        table, filters, known = self.table, list(self.filters), {}
+        """Return a new diagnosis, in which the ``nominated`` requests count as used. O(N)."""
+        table, filters = self.table, list(self.filters)
+        known: dict[int, Ints] = {}  # filter index -> its codes for all rows
         for index, (plugin, state) in enumerate(filters):
             kernel = plugin.filter_kernel(state)
             if kernel is not None:
                 known[index] = kernel.codes(table.index(None), nominated)
-            elif not self.is_plain and plugin.filter_scope is not Scope.CLUSTER and plugin.signature(self.pod) is not UNSIGNABLE:
-                answers = self.framework.answers.codes(plugin, self.pod, state)
-                known[index], filters[index] = answers.values_N, (plugin, answers.state)
-        return Diagnosis(table, filters, self.node_names, self.names_plugins, self.pre_filter, known)
+            elif not self.bypasses_caches and plugin.filter_scope is not Scope.CLUSTER and plugin.signature(self.pod) is not UNSIGNABLE:
+                cached = self.framework.answers.codes(plugin, self.pod, state)
+                known[index], filters[index] = cached.values_N, (plugin, cached.state)
+        return Diagnosis(table, filters, self.node_names, self.restricting_plugins, self.pre_filter, known)
 
     def _changed_diagnosis(self) -> Diagnosis | None:
-        """The last diagnosis, updated for a few rows whose amounts changed; None if that is not enough."""
-        if self._diagnosis is None or self._diagnosis[0][0] != self.table.node_log.end:
+        """Return the last diagnosis updated for the few rows whose Pods changed, or None if a full diagnosis is needed."""
+        if self._diagnosis is None:
             return None
-        rows = self.table.pod_log.since(self._diagnosis[0][1])
+        (node_position, pod_position), previous = self._diagnosis
+        if node_position != self.table.node_log.end:
+            return None
+        rows = self.table.pod_log.since(pod_position)
         if rows is None or len(rows) * CHANGED_ROWS_SHARE > self.table.row_count or not all(map(self.is_decided_by_kernels, rows)):
             return None
-        return self._diagnosis[1].changed({row: self.verdict(row) for row in rows})
+        return previous.changed({row: self.verdict(row) for row in rows})
 
     def with_diagnosis(self, diagnosis: Diagnosis) -> "SignatureState":
         """A copy that reports this diagnosis until a row changes."""
@@ -176,7 +189,7 @@ class States(dict[Hashable, SignatureState]):
     """The ``STATES_MAX`` most recently used states, by profile and signature."""
 
     def of(self, framework: Framework, pod: PodInfo) -> SignatureState:
-        """The up-to-date state of a Pod."""
+        """Return the up-to-date state for a Pod."""
         signature = framework.signature(pod)
         if signature is None:
             return SignatureState(framework, pod)
@@ -195,6 +208,6 @@ class States(dict[Hashable, SignatureState]):
         """Compare the diagnosis of every state with one that uses no cache. Raises AssertionError."""
         for state in list(self.values()):
             kept = self.of(state.framework, state.pod).diagnosis()
-            fresh = SignatureState(state.framework, state.pod, is_plain=True).diagnosis()
+            fresh = SignatureState(state.framework, state.pod, bypasses_caches=True).diagnosis()
             assert kept.message("") == fresh.message(""), state.pod
             assert all(kept.rejection(row) == fresh.rejection(row) for row in state.table.node_rows()), state.pod

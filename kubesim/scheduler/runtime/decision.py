@@ -1,4 +1,4 @@
-"""The outcome of one scheduling cycle."""
+"""``ScheduleResult``, the outcome of one scheduling cycle, and the functions that build it for a rejected Pod."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 SCHEDULED, UNSCHEDULABLE, GATED, IGNORED, WAITING = "scheduled", "unschedulable", "gated", "ignored", "waiting"
-FAILED = "error"  # no verdict about the Pod: it is tried again after back-off
+FAILED = "error"  # the cycle failed without deciding whether the Pod fits; it is retried after back-off
 
 
 class ScheduleResult:
@@ -22,7 +22,17 @@ class ScheduleResult:
         unschedulable_plugins (tuple[str, ...]): The plugins that rejected it.
     """
 
-    __slots__ = ("awaits", "diagnosis", "is_nominated", "message", "node_name", "pod", "post_filter", "result", "unschedulable_plugins")
+    __slots__ = (
+        "awaited_plugins",
+        "diagnosis",
+        "is_nominated",
+        "message",
+        "node_name",
+        "pod",
+        "post_filter",
+        "result",
+        "unschedulable_plugins",
+    )
 
     def __init__(self, pod: PodInfo, result: str, node_name: str = "", message: str = "") -> None:
         self.pod = pod
@@ -33,20 +43,20 @@ class ScheduleResult:
         self.diagnosis: Diagnosis | None = None  # when it was unschedulable
         self.post_filter: PostFilterResult | None = None
         self.unschedulable_plugins: tuple[str, ...] = ()
-        self.awaits: tuple[str, ...] = ()  # the error recurs until an event that these plugins registered for
+        self.awaited_plugins: tuple[str, ...] = ()  # after an error: plugin names; a retry is futile until one of their events occurs
 
     def of(self, pod: PodInfo) -> "ScheduleResult":
-        """The same decision about another Pod."""
+        """Return a copy of this result for another Pod."""
         other = ScheduleResult(pod, self.result, self.node_name, self.message)
         other.diagnosis, other.post_filter = self.diagnosis, self.post_filter
-        other.unschedulable_plugins, other.awaits = self.unschedulable_plugins, self.awaits
+        other.unschedulable_plugins, other.awaited_plugins = self.unschedulable_plugins, self.awaited_plugins
         return other
 
     def __repr__(self) -> str:
         return f"<ScheduleResult {self.pod.key}: {self.result} {self.node_name or self.message}>"
 
 
-def refused(info: PodInfo, plugin: str, rejection: Rejection) -> ScheduleResult:
+def refusal_result(info: PodInfo, plugin: str, rejection: Rejection) -> ScheduleResult:
     """Return the outcome for a Pod that Reserve or Permit rejected on its chosen node."""
     decision = ScheduleResult(info, UNSCHEDULABLE, message=refusal_message(rejection))
     decision.unschedulable_plugins = (plugin,)
@@ -54,7 +64,7 @@ def refused(info: PodInfo, plugin: str, rejection: Rejection) -> ScheduleResult:
 
 
 def refusal_message(rejection: Rejection) -> str:
-    """Return upstream's message for such a Pod, which counts only the chosen node."""
+    """Return upstream's message for a Pod that Reserve or Permit rejected. It counts only the chosen node."""
     return fit_message(1, "", histogram_of([(rejection, 1)]), "")
 
 

@@ -1,6 +1,7 @@
 """Explain a scheduling decision: for each node, the plugin that rejects it, or each plugin's score.
 
-An explanation runs one cycle and changes nothing. A bound Pod is first taken off its node, so that it is judged as a new Pod would be.
+An explanation runs one cycle and changes nothing. A bound Pod is first taken off its node, so that it is treated like a new Pod.
+A row is a node's index in the node table.
 """
 
 from collections.abc import Iterator
@@ -27,45 +28,45 @@ class Explanation:
         self._diagnosis = state.diagnosis()
         self._names = list(state.table.names)
         self._rows = list(state.table.node_rows())
-        self._feasible = self._diagnosis.feasible_rows()
-        self._points = {plugin: points_N[self._feasible] for plugin, points_N in state.scores().items()}
-        self._totals = np.zeros(len(self._feasible), np.int64)
-        for points in self._points.values():
+        self._feasible_rows = self._diagnosis.feasible_rows()
+        self._scores_by_plugin = {plugin: scores_N[self._feasible_rows] for plugin, scores_N in state.scores().items()}
+        self._totals = np.zeros(len(self._feasible_rows), np.int64)
+        for points in self._scores_by_plugin.values():
             self._totals = self._totals + points
-        self.message = "" if len(self._feasible) else self._diagnosis.message("")
+        self.message = "" if len(self._feasible_rows) else self._diagnosis.message("")
 
     # ---- all nodes -----------------------------------------------------------------------------------------------------------
 
     @property
     def plugins(self) -> list[str]:
         """The plugins that scored, in order."""
-        return list(self._points)
+        return list(self._scores_by_plugin)
 
     @property
     def feasible_count(self) -> int:
         """How many nodes can take the Pod."""
-        return len(self._feasible)
+        return len(self._feasible_rows)
 
     def best(self) -> list[str]:
         """The nodes with the highest total."""
-        if not len(self._feasible):
+        if not len(self._feasible_rows):
             return []
-        return [self._name(row) for row in self._feasible[self._totals == self._totals.max()].tolist()]
+        return [self._name(row) for row in self._feasible_rows[self._totals == self._totals.max()].tolist()]
 
     def top(self, count: int = TOP_DEFAULT) -> list[tuple[str, int, dict[str, int]]]:
         """Return (node, total, scores by plugin) for the best nodes. Ties keep the order of the node table."""
         order = np.argsort(-self._totals, kind="stable")[:count].tolist()
-        return [(self._name(int(self._feasible[place])), int(self._totals[place]), self._points_at(place)) for place in order]
+        return [(self._name(int(self._feasible_rows[index])), int(self._totals[index]), self._scores_at(index)) for index in order]
 
     def rejected(self) -> Iterator[tuple[str, str, Rejection]]:
         """(node, plugin, rejection) of every node that cannot take the Pod."""
         verdicts = list(zip(self._diagnosis.filter_N.tolist(), self._diagnosis.code_N.tolist()))
-        meanings: dict[tuple[int, int], tuple[str, Rejection] | None] = {}
+        rejection_by_verdict: dict[tuple[int, int], tuple[str, Rejection] | None] = {}
         for row in self._rows:
             verdict = verdicts[row]
-            if verdict not in meanings:
-                meanings[verdict] = self._diagnosis.rejection(row)
-            found = meanings[verdict]
+            if verdict not in rejection_by_verdict:
+                rejection_by_verdict[verdict] = self._diagnosis.rejection(row)
+            found = rejection_by_verdict[verdict]
             if found is not None:
                 yield self._name(row), *found
 
@@ -78,11 +79,11 @@ class Explanation:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the dict that ``Cluster.explain`` describes."""
-        names = [self._name(row) for row in self._feasible.tolist()]
-        columns = zip(*[points.tolist() for points in self._points.values()]) if self._points else [()] * len(names)
+        names = [self._name(row) for row in self._feasible_rows.tolist()]
+        columns = zip(*[points.tolist() for points in self._scores_by_plugin.values()]) if self._scores_by_plugin else [()] * len(names)
         return {
             "rejected": {name: (plugin, rejection) for name, plugin, rejection in self.rejected()},
-            "scores": {name: dict(zip(self._points, points)) for name, points in zip(names, columns)},
+            "scores": {name: dict(zip(self._scores_by_plugin, points)) for name, points in zip(names, columns)},
             "totals": dict(zip(names, self._totals.tolist())),
             "best": self.best(),
         }
@@ -97,17 +98,18 @@ class Explanation:
         found = self._diagnosis.rejection(row)
         if found is not None:
             return found
-        place = int(np.searchsorted(self._feasible, row))
-        return int(self._totals[place]), self._points_at(place)
+        position = int(np.searchsorted(self._feasible_rows, row))
+        return int(self._totals[position]), self._scores_at(position)
 
     def why(self, name: str, other: str) -> str:
         """Compare two nodes in one sentence."""
-        mine, theirs = self.node(name), self.node(other)
+        mine, theirs = self.node(name), self.node(other)  # each is (plugin name, rejection) or (total, scores by plugin)
         if isinstance(mine[0], str):
-            return f"{name} is rejected by {_told(mine)}" + (f", and {other} by {_told(theirs)}" if isinstance(theirs[0], str) else "")
+            ending = f", and {other} by {_format_rejection(theirs)}" if isinstance(theirs[0], str) else ""
+            return f"{name} is rejected by {_format_rejection(mine)}{ending}"
         if isinstance(theirs[0], str):
-            return f"{other} is rejected by {_told(theirs)}; {name} fits, with {mine[0]} points"
-        by_plugin = {plugin: mine[1][plugin] - theirs[1][plugin] for plugin in self._points}
+            return f"{other} is rejected by {_format_rejection(theirs)}; {name} fits, with {mine[0]} points"
+        by_plugin = {plugin: mine[1][plugin] - theirs[1][plugin] for plugin in self._scores_by_plugin}
         differences = [f"{plugin} {points:+}" for plugin, points in by_plugin.items() if points]
         if mine[0] == theirs[0]:
             details = f" ({', '.join(differences)})" if differences else ""
@@ -116,11 +118,11 @@ class Explanation:
         return f"{name} {order} {other}, {mine[0]} points to {theirs[0]}: {', '.join(differences)}"
 
     def comparison(self, node: str | None = None, versus: str | None = None) -> str:
-        """Return ``why``, by default for the Pod's node and the best other one; "" if there are no two."""
-        mine, other = self._pair(node, versus)
+        """Return ``why`` for two nodes, by default the Pod's node and the best other one. Return "" without two nodes to compare."""
+        mine, other = self._nodes_to_compare(node, versus)
         return self.why(mine, other) if mine and other else ""
 
-    def _pair(self, node: str | None, versus: str | None) -> tuple[str, str]:
+    def _nodes_to_compare(self, node: str | None, versus: str | None) -> tuple[str, str]:
         best = [name for name, _, _ in self.top(2)]
         mine = node or self.bound_to or next(iter(best), "")
         return mine, versus or next((name for name in best if name != mine), "")
@@ -128,24 +130,24 @@ class Explanation:
     # ---- reports -------------------------------------------------------------------------------------------------------------
 
     def report(self, top: int = TOP_DEFAULT, node: str | None = None, versus: str | None = None) -> Report:
-        """Return the ``top`` best nodes (0: all nodes), always with the Pod's own and the two that ``comparison`` names."""
+        """Return a report of the ``top`` best nodes (0 for all). It always includes the Pod's node and the two that are compared."""
         state = f"is on {self.bound_to}" if self.bound_to else "is pending"
         lines = [f"Pod {self.pod} {state}. {self.feasible_count:,} of {counted(len(self._rows), 'node')} can take it.", self.message]
-        named = {name: self.node(name) for name in (self.bound_to, *self._pair(node, versus)) if name}
-        scored = {name: (found[0], found[1]) for name, found in named.items() if isinstance(found[0], int)}
+        outcomes = {name: self.node(name) for name in (self.bound_to, *self._nodes_to_compare(node, versus)) if name}
+        scored = {name: (found[0], found[1]) for name, found in outcomes.items() if isinstance(found[0], int)}
         scored |= {name: (total, points) for name, total, points in self.top(top or self.feasible_count)}
         if top:
             rejected: list[Any] = [(count, plugin, ", ".join(each.reasons)) for plugin, each, count in self.rejections()]
         else:
             rejected = [(name, plugin, ", ".join(each.reasons)) for name, plugin, each in self.rejected()]
-        sections = [self._scores(scored), Section("Rejected", ("nodes" if top else "node", "plugin", "reason"), rejected)]
-        answer = "\n".join(filter(None, [*lines, self.comparison(node, versus)]))
+        sections = [self._scores_section(scored), Section("Rejected", ("nodes" if top else "node", "plugin", "reason"), rejected)]
+        summary = "\n".join(filter(None, [*lines, self.comparison(node, versus)]))
         verdict = "good" if self.feasible_count else "bad"
-        return Report(f"kubesim explain {self.pod}", answer, verdict, sections=[each for each in sections if each.rows])
+        return Report(f"kubesim explain {self.pod}", summary, verdict, sections=[each for each in sections if each.rows])
 
-    def _scores(self, scored: dict[str, Any]) -> Section:
+    def _scores_section(self, scored: dict[str, Any]) -> Section:
         ranked = sorted(scored.items(), key=lambda item: -item[1][0])
-        values = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._points}
+        values = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._scores_by_plugin}
         differing = [plugin for plugin, found in values.items() if len(found) > 1]
         equal = ", ".join(f"{plugin} {min(found)}" for plugin, found in values.items() if len(found) == 1 and any(found))
         rows = [(name + " (chosen)" * (name == self.bound_to), total, *map(points.get, differing)) for name, (total, points) in ranked]
@@ -158,13 +160,14 @@ class Explanation:
     def _repr_html_(self) -> str:
         return self.report()._repr_html_()
 
-    def _points_at(self, place: int) -> dict[str, int]:
-        return {plugin: int(points[place]) for plugin, points in self._points.items()}
+    def _scores_at(self, position: int) -> dict[str, int]:
+        """Return each plugin's score for the node at this position among the feasible nodes."""
+        return {plugin: int(points[position]) for plugin, points in self._scores_by_plugin.items()}
 
     def _name(self, row: int) -> str:
         return self._names[row] or ""
 
 
-def _told(found: Any) -> str:
+def _format_rejection(found: Any) -> str:
     plugin, rejection = found
     return f"{plugin}: {', '.join(rejection.reasons)}"

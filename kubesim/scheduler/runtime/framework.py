@@ -1,4 +1,7 @@
-"""The plugin instances of one profile, ordered by extension point, and the functions that run them.
+"""The plugin instances of one scheduler profile, ordered by extension point, and the methods that run them.
+
+A row is a node's index in the node table. A Pod's features are bit flags (host ports, storage and so on) that decide which built-in plugins
+are relevant to it; the others are not called.
 
 Upstream: pkg/scheduler/framework/runtime/framework.go.
 """
@@ -27,13 +30,13 @@ from kubesim.scheduler.framework.contract import (
     Wait,
 )
 from kubesim.scheduler.framework.extender import ExtenderPlugin
-from kubesim.scheduler.framework.missing_state import FILTER_ERRORS, SCORE_ERRORS, with_stand_ins
+from kubesim.scheduler.framework.missing_state import FILTER_ERRORS, SCORE_ERRORS, with_missing_state_errors
 from kubesim.scheduler.framework.plugin_checks import PluginChecks
-from kubesim.scheduler.framework.row_answers import SharedAnswers
+from kubesim.scheduler.framework.row_answers import RowResultCache
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.default_binder import DefaultBinder
 from kubesim.scheduler.plugins.gpu_devices import GpuDevices
-from kubesim.scheduler.runtime.node_verdicts import SharedVerdicts
+from kubesim.scheduler.runtime.node_verdicts import NodeVerdictCache
 from kubesim.scheduler.state.pod_facts import IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
 
 SCORE_WEIGHT_MAX = 2**31 - 1
@@ -41,19 +44,19 @@ PERMIT_TIMEOUT_NS_MAX = 15 * MINUTE
 
 
 class ActivePlugins(NamedTuple):
-    """The plugins that may apply to a Pod. ``after`` are those with Reserve, Permit or PreBind."""
+    """The plugins that may apply to Pods with one set of features, by extension point."""
 
     pre_filter: list[Plugin]
     filter: list[Plugin]
     score: list[Plugin]
-    signing: list[Plugin]
-    after: list[Plugin]
+    with_signature: list[Plugin]  # those that override ``Plugin.signature``
+    after_selection: list[Plugin]  # those that implement Reserve, Permit or PreBind
     reserve: list[Plugin]
     pre_bind: list[Plugin]
 
 
 class Framework:
-    """The plugins of one profile. ``plugins`` may add the user's own to those found in ``plugins/``."""
+    """The plugins of one profile. The argument ``plugins`` adds custom classes, by name, to the built-in ones."""
 
     def __init__(
         self, profile: Profile, handle: Handle, plugins: Mapping[str, type[Plugin]] | None = None, extenders: Sequence[ExtenderPlugin] = ()
@@ -77,25 +80,25 @@ class Framework:
         for plugin in self.plugins:
             if not type(plugin).__module__.startswith("kubesim."):
                 plugin.checks = PluginChecks(plugin)
-        self._extending: defaultdict[str, list[Plugin]] = defaultdict(list)
+        self._by_extension_point: defaultdict[str, list[Plugin]] = defaultdict(list)
         for plugin in self.plugins:
             for point in plugin.extends:
-                self._extending[point].append(plugin)
-        self.answers = SharedAnswers(handle.table)
-        self.pre_enqueue = self._of("preEnqueue")
-        self.pre_filter = self._of("preFilter")
-        self.filter = with_stand_ins(self._of("filter"), self.pre_filter, FILTER_ERRORS)
+                self._by_extension_point[point].append(plugin)
+        self.answers = RowResultCache(handle.table)
+        self.pre_enqueue = self._plugins_at("preEnqueue")
+        self.pre_filter = self._plugins_at("preFilter")
+        self.filter = with_missing_state_errors(self._plugins_at("filter"), self.pre_filter, FILTER_ERRORS)
         self.pre_filter += [plugin for plugin in self.filter if "preFilter" in plugin.extends and plugin not in self.pre_filter]
-        self.post_filter = self._of("postFilter")
-        self.pre_score = self._of("preScore")
-        self.score = with_stand_ins(self._of("score"), self.pre_score, SCORE_ERRORS)
-        self.verdicts = SharedVerdicts(handle.table, self.filter, {plugin: self.weights[plugin.name] for plugin in self.score})
-        self.queue_sort = next(iter(self._of("queueSort")), None)
-        self.reserve = self._of("reserve")
-        self.permit = self._of("permit")
-        self.pre_bind = self._of("preBind")
-        self.bind = self._of("bind")
-        self.post_bind = self._of("postBind")
+        self.post_filter = self._plugins_at("postFilter")
+        self.pre_score = self._plugins_at("preScore")
+        self.score = with_missing_state_errors(self._plugins_at("score"), self.pre_score, SCORE_ERRORS)
+        self.verdicts = NodeVerdictCache(handle.table, self.filter, {plugin: self.weights[plugin.name] for plugin in self.score})
+        self.queue_sort = next(iter(self._plugins_at("queueSort")), None)
+        self.reserve = self._plugins_at("reserve")
+        self.permit = self._plugins_at("permit")
+        self.pre_bind = self._plugins_at("preBind")
+        self.bind = self._plugins_at("bind")
+        self.post_bind = self._plugins_at("postBind")
         for extender in extenders:  # extenders run after all plugins
             self.plugins.append(extender)
             self.weights[extender.name] = extender.extender.weight
@@ -105,10 +108,10 @@ class Framework:
         handle.extenders.extend(found for found in extenders if found not in handle.extenders)
         self.custom = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]
         self.gpu_devices = next((plugin for plugin in self.filter if type(plugin) is GpuDevices), None)  # a subclass is custom
-        self._active: dict[int, ActivePlugins] = {}
+        self._active_by_features: dict[int, ActivePlugins] = {}
 
     def features(self, pod: PodInfo) -> int:
-        """The features of the Pod's spec, and those that other Pods' terms, Services, owners and the nodes' images may give it."""
+        """Return the feature bits of the Pod's spec, plus those due to other Pods' affinity terms, Services, owners and node images."""
         features = pod.facts.features
         if pod.node_name:
             features |= NODE_NAME
@@ -124,34 +127,34 @@ class Framework:
 
     def plugins_with(self, features: int) -> ActivePlugins:
         """Return the plugins for the Pods with these features."""
-        return self._active.get(features) or self._find_active(features)
+        return self._active_by_features.get(features) or self._find_active(features)
 
     def _find_active(self, features: int) -> ActivePlugins:
-        signing = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
-        after = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
-        points = (self.pre_filter, self.filter, self.score, signing, after, self.reserve, self.pre_bind)
+        with_signature = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
+        after_selection = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
+        points = (self.pre_filter, self.filter, self.score, with_signature, after_selection, self.reserve, self.pre_bind)
         kept = [[each for each in point if not each.feature & ~features or each in self.custom] for point in points]
-        return self._active.setdefault(features, ActivePlugins(*kept))
+        return self._active_by_features.setdefault(features, ActivePlugins(*kept))
 
-    def _of(self, point: str) -> list[Plugin]:
+    def _plugins_at(self, point: str) -> list[Plugin]:
         """The plugins of an extension point, in the profile's order for it."""
         names = self.profile.points.get(point)
         if names is None:
-            return list(self._extending[point])
-        by_name = {plugin.name: plugin for plugin in self._extending[point]}
+            return list(self._by_extension_point[point])
+        by_name = {plugin.name: plugin for plugin in self._by_extension_point[point]}
         return [by_name[name] for name in names if name in by_name]
 
     def signature(self, pod: PodInfo) -> Hashable | None:
-        """Return the key under which Pods share masks and scores; None if this Pod cannot share them. O(plugins)."""
+        """Return the key under which Pods share filter and score results, or None if this Pod cannot share them. O(plugins)."""
         parts: list[Hashable] = [self.features(pod)]
-        for plugin in self.plugins_for(pod).signing:
+        for plugin in self.plugins_for(pod).with_signature:
             parts.append(plugin.signature(pod))
             if parts[-1] is UNSIGNABLE:
                 return None
         return tuple(parts)
 
     def gate(self, pod: PodInfo) -> tuple[str, str] | None:
-        """(plugin, message) of the first plugin that keeps the Pod out of the queue, or None."""
+        """Run PreEnqueue. Return (plugin name, message) of the first plugin that keeps the Pod out of the queue, or None."""
         spec = pod.facts.spec
         for plugin in self.pre_enqueue:
             if plugin.gated_by and plugin.gated_by not in spec:
@@ -161,13 +164,14 @@ class Framework:
                 return plugin.name, message
         return None
 
-    def _after(self, pod: PodInfo) -> ActivePlugins:
+    def _plugins_for_binding(self, pod: PodInfo) -> ActivePlugins:
         """Return the Reserve, Permit and PreBind plugins for a Pod. At these points only its own spec decides which apply."""
-        return self._active.get(pod.facts.features) or self._find_active(pod.facts.features)
+        return self._active_by_features.get(pod.facts.features) or self._find_active(pod.facts.features)
 
     def acts_after(self, pod: PodInfo) -> bool:
-        """Whether Reserve, Permit or PreBind have anything to do for this Pod. O(plugins that have these)."""
-        for plugin in self._after(pod).after:  # noqa: SIM110 - twice as fast as a generator, and it runs for every Pod
+        """Return whether any plugin acts on this Pod after its node is chosen: at Reserve, Permit or PreBind."""
+        # This runs for every Pod, and a loop is twice as fast as any() over a generator.
+        for plugin in self._plugins_for_binding(pod).after_selection:  # noqa: SIM110
             if plugin.concerns(pod):
                 return True
         return False
@@ -194,33 +198,33 @@ class Framework:
             state = states.get(plugin.name)
             if isinstance(state, Skip):
                 continue
-            if self._code(plugin, state, row):
+            if self._filter_code(plugin, state, row):
                 return -1
         return row
 
-    def _code(self, plugin: Plugin, state: Any, row: int) -> int:
+    def _filter_code(self, plugin: Plugin, state: Any, row: int) -> int:
         """Return a filter's result code for one row."""
         kernel = plugin.filter_kernel(state) if plugin.filter_scope is Scope.ROW else None
         if kernel is not None:
             return kernel.at(row)
-        # A custom plugin may have no scalar method, and those that count Pods in domains walk the whole cluster.
+        # A custom plugin may lack ``filter_row``, and the ``filter_row`` of a CLUSTER-scoped plugin may scan the whole cluster.
         if type(plugin).filter_row is Plugin.filter_row or plugin.filter_scope is Scope.CLUSTER:
             return int(plugin.filter(state, np.array([row], np.int64))[0])
         return plugin.filter_row(state, row)
 
-    # ---- after the choice ----------------------------------------------------------------------------------------------------
+    # ---- after node selection ------------------------------------------------------------------------------------------------
 
     def binding_hooks(self) -> BindingHooks:
-        """Return which steps of the binding cycle need Python."""
+        """Return which parts of the binding cycle the compiled code must leave to this profile's Python plugins."""
         reserves_gpus = any(type(plugin) is GpuDevices for plugin in self.reserve)
-        has_plugins = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after)
+        has_plugins = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after_selection)
         binders = {type(plugin) for plugin in self.bind} - {GpuDevices}
         binds_itself = bool(self.post_bind or self.extenders) or binders != {DefaultBinder}
         return BindingHooks(self, self.table.gpus if reserves_gpus else None, has_plugins, binds_itself)
 
     def run_reserve(self, pod: PodInfo, row: int) -> tuple[str, Rejection] | None:
         """Run Reserve. If a plugin rejects the Pod, run Unreserve and return (plugin, rejection)."""
-        for plugin in self._after(pod).reserve:
+        for plugin in self._plugins_for_binding(pod).reserve:
             rejection = plugin.reserve(pod, row)
             if rejection is not None:
                 self.run_unreserve(pod, row)
@@ -229,12 +233,12 @@ class Framework:
 
     def repeat_reserve(self, pod: PodInfo) -> None:
         """Rebuild the plugins' state for a Pod that passed Reserve earlier. It keeps its node, so rejections are ignored."""
-        for plugin in self._after(pod).reserve:
+        for plugin in self._plugins_for_binding(pod).reserve:
             plugin.reserve(pod, pod.row)
 
     def run_unreserve(self, pod: PodInfo, row: int) -> None:
         """Run Unreserve, in reverse order."""
-        for plugin in reversed(self._after(pod).reserve):
+        for plugin in reversed(self._plugins_for_binding(pod).reserve):
             plugin.unreserve(pod, row)
 
     def run_permit(self, pod: PodInfo, row: int, now_ns: int) -> tuple[str, Rejection] | dict[str, int]:
@@ -250,8 +254,9 @@ class Framework:
 
     def run_pre_bind(self, pod: PodInfo, row: int) -> Generator[Any, Any, tuple[str, Rejection] | None] | None:
         """Return the PreBind steps of all plugins in sequence, or None if there are none."""
-        work = [(plugin.name, steps) for plugin in self._after(pod).pre_bind if (steps := plugin.pre_bind(pod, row)) is not None]
-        return _in_turn(work) if work else None
+        plugins = self._plugins_for_binding(pod).pre_bind
+        work = [(plugin.name, steps) for plugin in plugins if (steps := plugin.pre_bind(pod, row)) is not None]
+        return _chain_pre_binds(work) if work else None
 
     def run_bind(self, pod: PodInfo, row: int) -> tuple[str, Request]:
         """(plugin, request) of the first plugin that binds the Pod. Raises AssertionError when none does."""
@@ -262,8 +267,8 @@ class Framework:
         raise AssertionError(f"profile {self.profile.scheduler_name!r}: no bind plugin binds pod {pod.key}")
 
     def bind_by_extender(self, pod: PodInfo, node_name: str) -> str | None:
-        """Let the first interested extender bind the Pod. Return "" on success, the error on failure, and None without one."""
-        outcomes = (extender.bind_by_itself(pod, node_name) for extender in self.extenders)
+        """Let the first interested extender bind the Pod. Return "" on success, the error on failure, or None if no extender binds."""
+        outcomes = (extender.call_bind_verb(pod, node_name) for extender in self.extenders)
         return next((outcome for outcome in outcomes if outcome is not None), None)
 
     def run_post_bind(self, pod: PodInfo, row: int) -> None:
@@ -280,7 +285,7 @@ class Framework:
         return found
 
 
-def _in_turn(work: list[tuple[str, Steps]]) -> Generator[Any, Any, tuple[str, Rejection] | None]:
+def _chain_pre_binds(work: list[tuple[str, Steps]]) -> Generator[Any, Any, tuple[str, Rejection] | None]:
     """Chain the steps of several plugins, stopping at the first rejection."""
     for name, steps in work:
         rejection = yield from steps

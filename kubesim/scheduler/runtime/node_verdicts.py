@@ -1,9 +1,11 @@
-"""Cached results of the filters and scores that read only Node objects, for one set of tolerations, selectors and node affinity.
+"""Cached results of the filters and scores that read only Node objects, for one set of node rules (a Pod's tolerations, ``nodeSelector``
+and node affinity).
 
 Only changed nodes are evaluated again, so adding or removing a node costs no pass over all of them. ``Placer.check`` compares the result
 with the plugins' numpy methods.
 
-Dimension key: N rows of the node table, up to its capacity.
+A row is a node's index in the node table; arrays with the suffix ``_N`` have one entry per row, up to the table's capacity. A node is open
+if it passes these filters, and closed otherwise.
 """
 
 from collections import Counter
@@ -24,11 +26,13 @@ from kubesim.scheduler.state.arrays import Bools
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-BY_RULES = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may have changed any method
+NODE_RULE_PLUGINS = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may override any method
 RULES_MAX = 256
 CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than evaluating row by row
-# A verdict is one of these two, or CODES * (the index of the first filter that rejects the row) + its code.
-OPEN, NO_NODE, CODES = 0, -1, 256
+# A row's verdict is OPEN, NO_NODE, or CODES * (the index of the first filter that rejects the row) + that filter's reason code.
+OPEN = 0
+NO_NODE = -1  # the row has no Node, or PreFilter rejected the Pod
+CODES_PER_FILTER = 256
 
 
 class _RawScores:
@@ -62,7 +66,7 @@ class NodeVerdicts(Mask):
         self._scoring = [each for each in states if not isinstance(each[1], Skip)]
         prepared = [(plugin, plugin.pre_filter(pod)) for plugin in filters]
         self._filters = [(plugin, outcome.state) for plugin, outcome in prepared if isinstance(outcome, Prepared)]
-        self._is_refused = any(isinstance(outcome, Rejection) for _, outcome in prepared)
+        self._failed_pre_filter = any(isinstance(outcome, Rejection) for _, outcome in prepared)
         self._evaluate_all()
         self.position = table.node_log.end
 
@@ -79,61 +83,65 @@ class NodeVerdicts(Mask):
                 scores.update(row)
             old, new = self._verdicts[row], self._evaluate(row)
             if old != new:
-                self._verdicts[row], self.open_N[row], self._closed_N[row] = new, new == OPEN, new != OPEN
+                self._verdicts[row] = new
+                self.open_N[row] = new == OPEN
+                self._closed_N[row] = new != OPEN
                 self._counts[old] -= 1
                 self._counts[new] += 1
                 self.closed_count += (new > OPEN) - (old > OPEN)
 
     def _evaluate(self, row: int) -> int:
-        if self._table.nodes[row] is None or self._is_refused:
+        if self._table.nodes[row] is None or self._failed_pre_filter:
             return NO_NODE
         for index, (plugin, state) in enumerate(self._filters):
             if code := plugin.filter_row(state, row):
-                return CODES * index + code
+                return CODES_PER_FILTER * index + code
         return OPEN
 
     def _evaluate_all(self) -> None:
         table = self._table
-        verdict_N = np.where(table.alive_N & (not self._is_refused), OPEN, NO_NODE)
+        verdict_N = np.where(table.alive_N & (not self._failed_pre_filter), OPEN, NO_NODE)
         in_use = verdict_N[: table.row_count]
         for index, (plugin, state) in enumerate(self._filters):
             if (code_N := plugin.filter(state, None)).any():
-                np.copyto(in_use, CODES * index + code_N, where=(in_use == OPEN) & (code_N != 0))
+                np.copyto(in_use, CODES_PER_FILTER * index + code_N, where=(in_use == OPEN) & (code_N != 0))
         self._verdicts: list[int] = verdict_N.tolist()
         self.open_N: Bools = verdict_N == OPEN
         self._closed_N = ~self.open_N
         closed = verdict_N[verdict_N > OPEN].tolist()
         self._counts, self.closed_count = Counter(closed), len(closed)
-        self._reject, self._scores = Reject(self._closed_N), [_RawScores(*each, table) for each in self._scoring]
+        self._reject = Reject(self._closed_N)
+        self._scores = [_RawScores(*each, table) for each in self._scoring]
         self.bind(self.open_N)
 
     def steps(self) -> tuple[tuple[Step, ...], tuple[Step, ...]]:
-        """The filters and the scores of a compiled cycle, without those that would change nothing."""
-        return (self._reject,) * bool(self.closed_count), tuple(each.step for each in self._scores if each.nonzero_count)
+        """Return (filter steps, score steps) for the compiled cycle, without the steps that would have no effect."""
+        filters = (self._reject,) if self.closed_count else ()
+        return filters, tuple(each.step for each in self._scores if each.nonzero_count)
 
     def rejections(self) -> Iterator[tuple[str, Rejection, int]]:
-        """Each rejection with its plugin and its number of nodes."""
+        """Yield (plugin name, rejection, number of nodes) for each distinct rejection."""
         for verdict, count in self._counts.items():
             if count and verdict > OPEN:
-                plugin, state = self._filters[verdict // CODES]
-                yield plugin.name, plugin.rejection(state, verdict % CODES), count
+                plugin, state = self._filters[verdict // CODES_PER_FILTER]
+                yield plugin.name, plugin.rejection(state, verdict % CODES_PER_FILTER), count
 
 
-class SharedVerdicts:
+class NodeVerdictCache:
     """One profile's cache of ``NodeVerdicts``. It holds at most ``RULES_MAX`` entries, and evicts the oldest first."""
 
     def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int]) -> None:
         self._table = table
-        self._filters = [plugin for plugin in filters if type(plugin) in BY_RULES]
-        self._weights = {plugin: weight for plugin, weight in weights.items() if type(plugin) in BY_RULES}
-        self._known: dict[Hashable, NodeVerdicts] = {}
+        self._filters = [plugin for plugin in filters if type(plugin) in NODE_RULE_PLUGINS]
+        self._weights = {plugin: weight for plugin, weight in weights.items() if type(plugin) in NODE_RULE_PLUGINS}
+        self._by_rules: dict[Hashable, NodeVerdicts] = {}
 
     def of(self, pod: PodInfo) -> NodeVerdicts:
         """The current verdicts for a Pod's node rules."""
-        table, found = self._table, self._known.get(pod.facts.node_rules)
+        table, found = self._table, self._by_rules.get(pod.facts.node_rules)
         if found is None:
-            make_room(self._known, RULES_MAX)
-            found = self._known[pod.facts.node_rules] = NodeVerdicts(table, self._filters, self._weights, pod)
+            make_room(self._by_rules, RULES_MAX)
+            found = self._by_rules[pod.facts.node_rules] = NodeVerdicts(table, self._filters, self._weights, pod)
         elif found.position != table.node_log.end or len(found.open_N) != table.capacity:
             found.refresh()
         return found

@@ -1,4 +1,7 @@
-"""The filter plugins of a profile, grouped by what their results depend on."""
+"""The filter plugins of a profile, grouped by what their results depend on.
+
+The backlog screen (backlog/screen.py) uses the groups to predict whether retrying an unschedulable Pod can succeed.
+"""
 
 from collections.abc import Iterable
 
@@ -17,16 +20,17 @@ SPREAD, POD_AFFINITY = "PodTopologySpread", "InterPodAffinity"
 STATIC = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
 
 
-class Filters:
+class ProfileFilters:
     """One profile's filters.
 
     Attributes:
         fit: NodeResourcesFit, if it is enabled.
-        static: built-in filters that read only the Node object.
+        static: The built-in filters that read only the Node object.
         gpu_devices: GpuDevices, if it is enabled.
+        verdicts: The profile's cache of the filter results that depend only on a Pod's tolerations and node selectors.
         topology: PodTopologySpread and InterPodAffinity, by name.
-        preempts: whether DefaultPreemption is enabled.
-        has_custom_post_filter: a failed attempt may have effects that the backlog screen cannot predict.
+        preempts: Whether DefaultPreemption is enabled.
+        has_custom_post_filter: If true, a failed attempt may have effects that the backlog screen cannot predict.
     """
 
     def __init__(self, framework: Framework) -> None:
@@ -39,15 +43,18 @@ class Filters:
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
         self.has_custom_post_filter = not all(map(_is_built_in, framework.post_filter))
-        self._followed = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, GPU_DEVICES, *STATIC}
-        self._local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
+        self._modelled_names = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, GPU_DEVICES, *STATIC}
+        self._node_local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
 
     def local(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:
-        """Return the plugins in ``rejected_by`` that have no attribute here, or None if one reads more than a node and its Pods."""
-        names = [name for name in rejected_by if name not in self._followed]
-        if any(name not in self._local or self._local[name].signature(pod) is UNSIGNABLE for name in names):
+        """Return the plugins in ``rejected_by`` that the screen does not model itself, and must therefore call for each node.
+
+        Return None if one of them reads more than a node and its Pods, may fail, or cannot share its results for this Pod.
+        """
+        names = [name for name in rejected_by if name not in self._modelled_names]
+        if any(name not in self._node_local or self._node_local[name].signature(pod) is UNSIGNABLE for name in names):
             return None
-        return tuple(self._local[name] for name in names)
+        return tuple(self._node_local[name] for name in names)
 
     def fitted(self, pod: PodInfo) -> Demand | None:
         """Return the requests that NodeResourcesFit checks, or None if it is disabled."""
@@ -55,7 +62,7 @@ class Filters:
 
 
 def passes(plugins: Iterable[Plugin], pod: PodInfo, rows: Ints) -> Bools:
-    """Whether every plugin's PreFilter and Filter accept the Pod on each of ``rows``: a bool array."""
+    """Return a bool array: whether every plugin's PreFilter and Filter accept the Pod on each of these rows of the node table."""
     passed = np.ones(len(rows), bool)
     for plugin in plugins:
         prepared = plugin.pre_filter(pod) if "preFilter" in plugin.extends else Prepared(None)

@@ -1,4 +1,7 @@
-"""Record in the node table's undo log how to restore a Pod, a Reserve or an object before the engine changes it."""
+"""Support for ``Trial``, which changes a scheduling engine and then rolls it back.
+
+Before the engine changes a Pod, a reservation or another object, this module records in the node table's undo log how to restore it.
+"""
 
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -13,18 +16,18 @@ from kubesim.types import Object
 
 
 class _Placement(NamedTuple):
-    """A Pod as the cache holds it."""
+    """The saved state of a Pod that is on a node. ``row`` is the node's index in the node table."""
 
     info: PodInfo
     obj: Object
     node_name: str
     row: int
-    gpus: tuple[tuple[int, ...], int] | None
+    gpus: tuple[tuple[int, ...], int] | None  # (indexes of its GPUs, thousandths that it takes of each)
     is_assumed: bool
 
 
-class Recorder:
-    """Each ``save`` method is called before the change, and only while a trial is open."""
+class UndoRecorder:
+    """Writes undo entries for one engine. Each ``save_*`` method is called before the change, and only while a trial is open."""
 
     def __init__(self, cache: Cache, objects: Objects, nominator: Nominator, gangs: Gangs, frameworks: Mapping[str, Framework]) -> None:
         self._cache = cache
@@ -54,12 +57,12 @@ class Recorder:
         if pod.facts.group:
             self._log.record(self._gangs.restore, pod, self._gangs.membership(pod))
         self._log.record(self._restore_nomination, pod.uid, self._nominator.nomination(pod.uid))
-        known = self._cache.get(pod.uid)
-        if known is not None:
-            self._table.save_pods(known.row)
+        cached = self._cache.get(pod.uid)
+        if cached is not None:
+            self._table.save_pods(cached.row)
             is_assumed = self._cache.is_assumed(pod.uid)
-            self._log.record(self._put_back, _Placement(known, known.obj, known.node_name, known.row, known.gpus, is_assumed))
-        self._log.record(self._take_off, pod.uid)
+            self._log.record(self._restore_placement, _Placement(cached, cached.obj, cached.node_name, cached.row, cached.gpus, is_assumed))
+        self._log.record(self._remove_from_cache, pod.uid)
 
     def _restore_nomination(self, uid: str, nomination: tuple[PodInfo, str] | None) -> None:
         if nomination is None:
@@ -67,14 +70,14 @@ class Recorder:
         elif nomination != self._nominator.nomination(uid):
             self._nominator.add(*nomination)
 
-    def _take_off(self, uid: str) -> None:
-        known = self._cache.get(uid)
-        if known is not None and self._cache.is_assumed(uid):
-            self._cache.forget(known)
+    def _remove_from_cache(self, uid: str) -> None:
+        cached = self._cache.get(uid)
+        if cached is not None and self._cache.is_assumed(uid):
+            self._cache.forget(cached)
         else:
             self._cache.remove(uid)
 
-    def _put_back(self, saved: _Placement) -> None:
+    def _restore_placement(self, saved: _Placement) -> None:
         info = saved.info
         info.obj = saved.obj
         info.node_name = saved.node_name
@@ -94,7 +97,7 @@ class Recorder:
             self._log.record(self._unreserve, pod)
 
     def release(self, uid: str) -> None:
-        """Run Unreserve for a Pod that is about to be removed, if an open trial reserved it. Earlier Pods count as bound."""
+        """Run Unreserve for a Pod that is about to be removed, if an open trial reserved it. Pods reserved earlier count as bound."""
         pod = self._reserved.get(uid)
         if pod is not None:
             self._log.record(self._reserve_again, pod, pod.gpus)

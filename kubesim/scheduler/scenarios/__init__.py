@@ -1,4 +1,4 @@
-"""Scenarios of ``kubesim schedule``: a cluster and Pods in, every decision out."""
+"""Run the scenarios of ``kubesim schedule``. A scenario describes a cluster and pending Pods, and its result lists every decision."""
 
 from functools import partial
 

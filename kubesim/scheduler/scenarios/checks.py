@@ -1,6 +1,7 @@
-"""Validate a scenario before it runs: types, unknown fields, and values that the apiserver would refuse.
+"""Validate a scenario of ``kubesim schedule`` (a JSON object with a cluster's objects and pending Pods) before it runs.
 
-Each message names the place, the field, the value and what was expected.
+The checks cover types, unknown fields, and values that the apiserver would refuse. Each message names the object, the field, the value and
+what was expected.
 """
 
 from collections.abc import Iterator, Mapping
@@ -12,10 +13,10 @@ from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.types import Object
 
-NEEDED = ("id", "nodes", "pending")
+REQUIRED_FIELDS = ("id", "nodes", "pending")
 POD_LISTS = ("pending", "pods", "nominated")
-# The lists of a scenario and the kinds in them.
-KIND_OF = {
+# The name of each list in a scenario -> the resource of its objects.
+RESOURCE_OF_LIST = {
     "nodes": "nodes",
     **dict.fromkeys(POD_LISTS, "pods"),
     "namespaces": "namespaces",
@@ -37,9 +38,17 @@ KIND_OF = {
     "resourceClaims": "resourceclaims.resource.k8s.io",
     "podGroups": "podgroups.scheduling.k8s.io",
 }
-MODES = ("record", "nominate", "evict")
+PREEMPTION_MODES = ("record", "nominate", "evict")
 SCENARIO = Record(
-    {"id": object, "family": object, "features": object, "preemption": MODES, "config": str, **dict.fromkeys(KIND_OF, list[dict])}, NEEDED
+    {
+        "id": object,
+        "family": object,
+        "features": object,
+        "preemption": PREEMPTION_MODES,
+        "config": str,
+        **dict.fromkeys(RESOURCE_OF_LIST, list[dict]),
+    },
+    REQUIRED_FIELDS,
 )
 
 
@@ -50,11 +59,13 @@ def ignored_fields(scenario: Mapping[str, Any]) -> list[str]:
 
 
 def problems(scenario: Mapping[str, Any]) -> list[str]:
-    """Every problem of shape; [] when the scenario can be run. O(its size)."""
+    """Return all type errors, schema errors and duplicate names in a scenario; [] if it can be run. O(its size)."""
     checker = Checker()
     checker.record("", {name: value for name, value in scenario.items() if name in SCENARIO.fields}, SCENARIO)
     found = [str(problem) for problem in checker.problems]
-    for field, resource in () if found else KIND_OF.items():
+    if found:
+        return found
+    for field, resource in RESOURCE_OF_LIST.items():
         objects = scenario.get(field) or ()
         kind = KINDS.get(resource)
         seen: dict[tuple[str, str], int] = {}

@@ -24,7 +24,9 @@ from kubesim.scheduler.state.objects import NAMESPACE_LABEL
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
+# A scenario's ``preemption`` mode: only report the victims; also nominate the Pod; or also remove the victims and retry the Pod.
 RECORD, NOMINATE, EVICT = "record", "nominate", "evict"
+# The name of a list in a scenario -> the engine's name for the resource of its objects.
 LISTS = {
     "pvs": "persistentvolumes",
     "pvcs": "persistentvolumeclaims",
@@ -43,8 +45,8 @@ LISTS = {
     "pdbs": "poddisruptionbudgets",
     "namespaces": "namespaces",
 }
-PREFIXES = {"pvcs": "pvc", "pvs": "pv"}
-BOUND_START = "2026-01-01T00:00:00Z"
+UID_PREFIXES = {"pvcs": "pvc", "pvs": "pv"}
+DEFAULT_START_TIME = "2026-01-01T00:00:00Z"
 
 
 def run_scenario(scenario: Object) -> Object:
@@ -66,32 +68,35 @@ class ScenarioRun:
         self._scenario = scenario
         config = SchedulerConfig(tie_break=FIRST)
         if "config" in scenario:
-            config = replace(read_configuration(_configuration(scenario["config"]), FIRST), percentage=100)
+            config = replace(read_configuration(_parse_configuration(scenario["config"]), FIRST), percentage=100)
         replacements = [plugin for plugin in plugins if config.enables(plugin.name)]
         self.engine = SchedulingEngine(replace(config, tries_all_nodes=True), plugins=replacements)
         classes = scenario.get("priorityClasses") or ()
-        self._classes = {found["metadata"]["name"]: found for found in classes}
+        self._priority_classes = {found["metadata"]["name"]: found for found in classes}
         self._default_class = next((found for found in classes if found.get("globalDefault")), None)
         self._bound_count = 0
         self._mode: str = scenario.get("preemption") or RECORD
-        self._fill()
+        self._load_objects()
         self._volumes = ScenarioVolumes(self.engine.objects)
 
-    def _fill(self) -> None:
+    def _load_objects(self) -> None:
         scenario, engine = self._scenario, self.engine
         for field, resource in LISTS.items():
             for obj in scenario.get(field) or ():
-                engine.set_object(resource, _named(obj, PREFIXES.get(field, field)) if resource != "namespaces" else _namespace(obj))
+                if resource == "namespaces":
+                    engine.set_object(resource, _with_name_label(obj))
+                else:
+                    engine.set_object(resource, _with_default_metadata(obj, UID_PREFIXES.get(field, field)))
         for node in scenario["nodes"]:
             engine.add_node(node)
         self._pending, bound, nominated = (self._admitted_list(field) for field in POD_LISTS)
         known = ("default", *[pod["metadata"]["namespace"] for pod in (*bound, *nominated, *self._pending)])
         for name in dict.fromkeys(known):
             if engine.objects.get("namespaces", name) is None:
-                engine.set_object("namespaces", _namespace({"metadata": {"name": name}}))
+                engine.set_object("namespaces", _with_name_label({"metadata": {"name": name}}))
         for pod in bound:
             status = pod.get("status") or {}
-            engine.add_pod({**pod, "status": {**status, "startTime": status.get("startTime") or BOUND_START}})
+            engine.add_pod({**pod, "status": {**status, "startTime": status.get("startTime") or DEFAULT_START_TIME}})
         for pod in (*nominated, *self._pending):
             node_name = (pod.get("status") or {}).get("nominatedNodeName")
             if node_name:
@@ -106,32 +111,35 @@ class ScenarioRun:
         return pods
 
     def _admitted(self, pod: Object) -> Object:
-        """A Pod after admission: defaults, priority, selectors merged. Raises ValueError for an unknown PriorityClass."""
+        """Return a Pod as the apiserver would store it: with defaults, its priority, and ``matchLabelKeys`` merged into its selectors.
+
+        Raises ValueError for an unknown PriorityClass.
+        """
         spec = dict(pod["spec"])
         name = spec.get("priorityClassName")
-        if name and name not in self._classes:
+        if name and name not in self._priority_classes:
             raise ValueError(f"scenario: pod {pod['metadata']['name']}: no PriorityClass with name {name} was found")
-        found = self._classes[name] if name else self._default_class
-        spec["priority"] = found["value"] if found is not None else spec.get("priority") or 0
-        if found is not None and found.get("preemptionPolicy") and "preemptionPolicy" not in spec:
-            spec["preemptionPolicy"] = found["preemptionPolicy"]
+        priority_class = self._priority_classes[name] if name else self._default_class
+        spec["priority"] = priority_class["value"] if priority_class is not None else spec.get("priority") or 0
+        if priority_class is not None and priority_class.get("preemptionPolicy") and "preemptionPolicy" not in spec:
+            spec["preemptionPolicy"] = priority_class["preemptionPolicy"]
         metadata = {"namespace": "default", **pod["metadata"]}
         metadata.setdefault("uid", f"pod-{metadata['namespace']}-{metadata['name']}")
-        filled = POD.default({**pod, "metadata": metadata, "spec": spec})
-        return {**filled, "spec": with_own_labels(filled["spec"], metadata.get("labels") or {})}
+        defaulted = POD.default({**pod, "metadata": metadata, "spec": spec})
+        return {**defaulted, "spec": with_own_labels(defaulted["spec"], metadata.get("labels") or {})}
 
     # ---- running -------------------------------------------------------------------------------------------------------------
 
     def run(self) -> Object:
         """Schedule every pending Pod once."""
-        answer: Object = {"id": self._scenario["id"], "pods": [self._schedule(pod) for pod in self._pending]}
+        result: Object = {"id": self._scenario["id"], "pods": [self._schedule(pod) for pod in self._pending]}
         order = self._queue_order()
         if order is not None:
-            answer["queueOrder"] = order
-        return answer
+            result["queueOrder"] = order
+        return result
 
     def _queue_order(self) -> list[str] | None:
-        """The order in which the queue hands the Pods out; None when it is the given one anyway."""
+        """Return the order in which the queue would pop the pending Pods; None if they have equal priorities and no gates."""
         frameworks = self.engine.frameworks
         infos = [self.engine.memo.info(pod) for pod in self._pending]
         if len({info.facts.priority for info in infos}) < 2 and not any(info.facts.gates for info in infos):
@@ -221,12 +229,12 @@ class ScenarioRun:
         if decision.is_nominated:
             record["nominatedFastPath"] = decision.node_name
         scores = state.scores()
-        points = {name: [int(points_N[table.find(name)]) for points_N in scores.values()] for name in feasible}
+        node_scores = {name: [int(scores_N[table.find(name)]) for scores_N in scores.values()] for name in feasible}
         if scores:
             record["scorePlugins"] = list(scores)
-        totals = {name: sum(row) for name, row in points.items()}
+        totals = {name: sum(row) for name, row in node_scores.items()}
         if state.framework.score:
-            record["scores"], record["totals"] = points, totals
+            record["scores"], record["totals"] = node_scores, totals
         highest = max(totals.values())
         record["best"] = [name for name, total in totals.items() if total == highest]
         record["chosen"] = decision.node_name
@@ -248,26 +256,26 @@ class ScenarioRun:
         if outcome.preemption is not None:
             found, chosen = outcome.preemption, outcome.preemption.chosen
             self._victims = chosen.victims
-            record["candidates"] = [_candidate(candidate) for candidate in found.candidates]
+            record["candidates"] = [_candidate_record(candidate) for candidate in found.candidates]
             record["bestCandidates"] = [candidate.node_name for candidate in found.best]
             record["nominatedNode"] = chosen.node_name
             record["victims"] = [victim.key for victim in chosen.victims]
 
 
-def _configuration(text: str) -> Any:
+def _parse_configuration(text: str) -> Any:
     try:
         return orjson.loads(text)
     except ValueError as error:
         raise ValueError(f"scenario: config: not JSON: {error}") from error
 
 
-def _candidate(candidate: Candidate) -> Object:
+def _candidate_record(candidate: Candidate) -> Object:
     victims = [victim.key for victim in candidate.victims]
     return {"node": candidate.node_name, "victims": victims, "pdbViolations": candidate.violation_count}
 
 
-def _named(obj: Object, prefix: str) -> Object:
-    """An object with its namespace and uid, where it has none."""
+def _with_default_metadata(obj: Object, prefix: str) -> Object:
+    """Return the object with a namespace and a uid added where they are missing."""
     metadata = dict(obj["metadata"])
     if prefix != "pv":
         metadata.setdefault("namespace", "default")
@@ -275,7 +283,7 @@ def _named(obj: Object, prefix: str) -> Object:
     return {**obj, "metadata": metadata}
 
 
-def _namespace(obj: Object) -> Object:
+def _with_name_label(obj: Object) -> Object:
     name = obj["metadata"]["name"]
     labels = {**(obj["metadata"].get("labels") or {}), NAMESPACE_LABEL: name}
     return {**obj, "metadata": {**obj["metadata"], "labels": labels}}

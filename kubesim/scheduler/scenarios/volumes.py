@@ -1,4 +1,7 @@
-"""Bind and provision a scenario's volumes at once, as the PersistentVolume controller and a CSI provisioner would in time."""
+"""Bind and provision the volumes of a ``kubesim schedule`` scenario immediately.
+
+A scenario has no controllers, so this module does the work of the PersistentVolume controller and of a CSI provisioner.
+"""
 
 
 from kubesim.scheduler.engine import SchedulingEngine
@@ -12,14 +15,14 @@ FIRST_VERSION = 1000
 
 
 class ScenarioVolumes:
-    """Binds volumes over ``objects``; counts resource versions as a store would: one per write."""
+    """Writes volume bindings into ``objects``. Like etcd, it increments the resource version once per write."""
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
         self._version = FIRST_VERSION
 
     def bind(self, engine: SchedulingEngine, pod: PodInfo, node_name: str) -> Object:
-        """Bind what waits for the Pod; the record's ``volumeBindings`` and ``provisionedPVs``, empty when there is nothing."""
+        """Bind the Pod's unbound claims. Return the result fields ``volumeBindings`` and ``provisionedPVs``, each only if not empty."""
         framework = engine.frameworks[pod.facts.scheduler_name]
         row = engine.table.find(node_name)
         plugin = next((plugin for plugin in framework.reserve if isinstance(plugin, VolumeBinding)), None)
@@ -27,29 +30,29 @@ class ScenarioVolumes:
             return {}
         found = plugin.bindings_for(pod, row)
         bound: list[Object] = []
-        made: list[Object] = []
+        provisioned: list[Object] = []
         for claim, volume in found.matched:
-            self._write("persistentvolumes", _promised(volume, claim))
-            self._complete(claim, volume["metadata"]["name"])
+            self._write("persistentvolumes", _bound_to(volume, claim))
+            self._mark_claim_bound(claim, volume["metadata"]["name"])
             bound.append({"pvc": _key(claim), "pv": volume["metadata"]["name"]})
         for claim in found.provisioned:
             self._version += 1  # the claim's selected-node annotation
             volume = self._provision(claim, engine, row)
-            made.append(volume)
-            self._complete(claim, volume["metadata"]["name"])
+            provisioned.append(volume)
+            self._mark_claim_bound(claim, volume["metadata"]["name"])
             bound.append({"pvc": _key(claim), "pv": volume["metadata"]["name"], "provisioned": True})
         record: Object = {}
         if bound:
             record["volumeBindings"] = sorted(bound, key=lambda binding: binding["pvc"])
-        if made:
-            record["provisionedPVs"] = made
+        if provisioned:
+            record["provisionedPVs"] = provisioned
         return record
 
     def _write(self, resource: str, obj: Object) -> None:
         self._version += 1
         self._objects.set(resource, obj)
 
-    def _complete(self, claim: Object, volume_name: str) -> None:
+    def _mark_claim_bound(self, claim: Object, volume_name: str) -> None:
         metadata = claim["metadata"]
         annotations = {**(metadata.get("annotations") or {}), BIND_COMPLETED: "yes"}
         status = {**(claim.get("status") or {}), "phase": "Bound"}
@@ -63,7 +66,7 @@ class ScenarioVolumes:
         storage_class = class_of(self._objects, claim)
         assert storage_class is not None
         uid, driver, spec = claim["metadata"]["uid"], storage_class["provisioner"], claim["spec"]
-        made: Object = {
+        volume_spec: Object = {
             "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "csi": {"driver": driver, "volumeHandle": f"vol-{uid}"},
             "accessModes": spec.get("accessModes") or [],
@@ -72,20 +75,20 @@ class ScenarioVolumes:
             "storageClassName": class_name_of(claim),
             "volumeMode": spec.get("volumeMode") or "Filesystem",
         }
-        expressions = self._topology(driver, engine, row)
+        expressions = self._topology_requirements(driver, engine, row)
         if expressions:
-            made["nodeAffinity"] = {"required": {"nodeSelectorTerms": [{"matchExpressions": expressions}]}}
+            volume_spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [{"matchExpressions": expressions}]}}
         metadata = {
             "name": f"pvc-{uid}",
             "uid": f"pv-{uid}",
             "resourceVersion": str(self._version + 1),
             "annotations": {"pv.kubernetes.io/provisioned-by": driver},
         }
-        volume = {"metadata": metadata, "spec": made, "status": {"phase": "Bound"}}
+        volume = {"metadata": metadata, "spec": volume_spec, "status": {"phase": "Bound"}}
         self._write("persistentvolumes", volume)
         return volume
 
-    def _topology(self, driver: str, engine: SchedulingEngine, row: int) -> list[Object]:
+    def _topology_requirements(self, driver: str, engine: SchedulingEngine, row: int) -> list[Object]:
         labels = engine.table.labels[row]
         node = self._objects.get("csinodes", engine.table.names[row] or "") or {}
         drivers = (node.get("spec") or {}).get("drivers") or ()
@@ -103,6 +106,6 @@ def _reference(claim: Object) -> Object:
     return {"kind": "PersistentVolumeClaim", "namespace": namespace, "name": metadata["name"], "uid": metadata["uid"]}
 
 
-def _promised(volume: Object, claim: Object) -> Object:
+def _bound_to(volume: Object, claim: Object) -> Object:
     spec = {**volume["spec"], "claimRef": {**_reference(claim), "apiVersion": "v1"}}
     return {**volume, "spec": spec, "status": {**(volume.get("status") or {}), "phase": "Bound"}}

@@ -1,4 +1,4 @@
-"""What the scheduler knows: the node table, parsed Pods, the cache, nominations, gangs and other API objects."""
+"""The scheduler's view of the cluster: the node table, parsed Pods, the cache, nominations, gangs and other API objects."""
 
 from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, as_own, own_required
 from kubesim.scheduler.state.arrays import Bools, Floats, Ints

@@ -1,4 +1,5 @@
-"""A Pod's PodAffinityTerms, compiled in two forms: for scheduling the Pod itself, and for their effect on later Pods.
+"""Compile a Pod's PodAffinityTerms in two forms: ``IncomingTerm`` while the Pod is being scheduled (the incoming Pod), and
+``AffinityTerm`` for their effect on later Pods once it is on a node.
 
 The forms differ as they do upstream. For the incoming Pod, the namespace selector is expanded to names but is also matched against empty
 labels, so a selector that matches empty labels selects every namespace.
@@ -20,8 +21,8 @@ REQUIRED_AFFINITY, REQUIRED_ANTI, WEIGHTED = "required affinity", "required anti
 NO_TERMS: tuple[AffinityTerm, ...] = ()
 
 
-class OwnTerm(NamedTuple):
-    """One term of the incoming Pod; ``weight`` is signed, 0 for required terms."""
+class IncomingTerm(NamedTuple):
+    """One term of the incoming Pod. ``weight`` is negative for preferred anti-affinity, and 0 for a required term."""
 
     topology_key: str
     selector: PodSelector
@@ -38,17 +39,17 @@ def _terms(spec: ReadOnlyObject, kind: str, when: str) -> Sequence[ReadOnlyObjec
     return ((spec.get("affinity") or {}).get(kind) or {}).get(when) or ()
 
 
-def carried_terms(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
+def affinity_terms_of(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
     """Return a Pod's terms in the form that applies to later Pods."""
-    found = [_carried(term, namespace, REQUIRED_ANTI, 0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
-    found += [_carried(term, namespace, REQUIRED_AFFINITY, 0) for term in _terms(spec, "podAffinity", REQUIRED)]
+    found = [_compile_term(term, namespace, REQUIRED_ANTI, 0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
+    found += [_compile_term(term, namespace, REQUIRED_AFFINITY, 0) for term in _terms(spec, "podAffinity", REQUIRED)]
     for kind, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
         for weighted in _terms(spec, kind, PREFERRED):
-            found.append(_carried(weighted["podAffinityTerm"], namespace, WEIGHTED, sign * weighted["weight"]))
+            found.append(_compile_term(weighted["podAffinityTerm"], namespace, WEIGHTED, sign * weighted["weight"]))
     return tuple(found)
 
 
-def _carried(term: ReadOnlyObject, namespace: str, kind: str, weight: int) -> AffinityTerm:
+def _compile_term(term: ReadOnlyObject, namespace: str, kind: str, weight: int) -> AffinityTerm:
     return AffinityTerm(
         kind,
         term.get("topologyKey") or "",
@@ -64,16 +65,19 @@ def _namespaces(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
     return only(namespace) if not names and term.get("namespaceSelector") is None else frozenset(names)
 
 
-def as_own(term: AffinityTerm, objects: Objects) -> OwnTerm:
-    """A term as the incoming Pod applies it, with its namespace selector expanded."""
+def as_own(term: AffinityTerm, objects: Objects) -> IncomingTerm:
+    """Return a term in the form for the incoming Pod, with its namespace selector expanded to names."""
     namespaces: frozenset[str] | None = term.namespaces
     if term.namespace_requirements is not None:
         matches = selector_of(term.namespace_requirements).matches
-        known = (found["metadata"] for found in objects.all("namespaces"))
-        namespaces = None if matches({}) else term.namespaces | {m["name"] for m in known if matches(m.get("labels") or {})}
-    return OwnTerm(term.topology_key, PodSelector(namespaces, term.requirements), term.weight)
+        if matches({}):
+            namespaces = None  # all namespaces
+        else:
+            all_metadata = (namespace["metadata"] for namespace in objects.all("namespaces"))
+            namespaces = term.namespaces | {each["name"] for each in all_metadata if matches(each.get("labels") or {})}
+    return IncomingTerm(term.topology_key, PodSelector(namespaces, term.requirements), term.weight)
 
 
-def own_required(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[OwnTerm, ...]:
+def own_required(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[IncomingTerm, ...]:
     """The incoming Pod's required terms of ``kind`` ("podAffinity" or "podAntiAffinity")."""
-    return tuple(as_own(_carried(term, namespace, kind, 0), objects) for term in _terms(spec, kind, REQUIRED))
+    return tuple(as_own(_compile_term(term, namespace, kind, 0), objects) for term in _terms(spec, kind, REQUIRED))

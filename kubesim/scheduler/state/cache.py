@@ -1,4 +1,4 @@
-"""The Pods that have a node, bound or assumed. The class is compiled."""
+"""Re-export the compiled scheduler cache, which holds the bound and the assumed Pods."""
 
 from kubesim._core.scheduler.cache import Cache
 

@@ -1,6 +1,7 @@
-"""A cache of what plugins derive from the nodes alone: topology domains and masks. It is emptied when a node changes.
+"""A cache of what plugins derive from the Node objects alone: topology domains, and masks of rejected nodes.
 
-Dimension key: N rows of the node table.
+Plugins use it to build the steps (compiled filters and scores) of a scheduling cycle. It is emptied when any node changes. A row is a
+node's index in the node table, and arrays with the suffix ``_N`` have one entry per row.
 """
 
 from collections.abc import Callable, Hashable
@@ -15,22 +16,23 @@ from kubesim.api.memo import make_room
 from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.node_table import NodeTable
 
-ENTRIES_MAX = 256  # of at most about 20 bytes a node
+ENTRIES_MAX = 256  # each entry takes up to about 20 bytes per node
 T = TypeVar("T")
 
 
-class Domains:
+class DomainCache:
     """The cache of one profile. ``refresh`` must be called at the start of each cycle."""
 
     def __init__(self, table: NodeTable) -> None:
         self.table = table
         self._entries: dict[Hashable, Any] = {}
         self._version = -1
-        self.plans: dict[Hashable, Any] = {}  # for the planner; they hold entries, so they are dropped whenever one is
+        # The plans that placement/plan.py caches. They refer to entries, so all are dropped whenever an entry is.
+        self.plans: dict[Hashable, Any] = {}
 
     def refresh(self) -> None:
         """Drop everything if a node changed."""
-        version = self.table.node_log.end + self.table.row_count  # neither ever falls
+        version = self.table.node_log.end + self.table.row_count  # both only grow, so the sum changes whenever either does
         if version != self._version:
             self._version = version
             self._entries.clear()
@@ -47,7 +49,7 @@ class Domains:
         return found
 
     def mask(self, key: Hashable, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
-        """The cached step that closes the rows where ``codes()`` is not zero; no step if there are none."""
+        """Return a cached step that rejects the rows where ``codes()`` is not zero, or no step if there are no such rows."""
         return self.cached(key, self._mask, codes)
 
     def _mask(self, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
@@ -55,7 +57,7 @@ class Domains:
         return (Reject(grown(codes_N != 0, self.table.capacity)),) if codes_N.any() else ()
 
     def of_key(self, key: str) -> Topology:
-        """The cached domains of a topology key in which every node that has the key counts."""
+        """Return the cached domains of a topology key. The Pods of every node with that label are counted."""
         return self._entries.get(key) or self.cached(key, self.build, key)
 
     def per_node(self) -> Topology:

@@ -1,6 +1,7 @@
-"""The Pods of each PodGroup (``spec.schedulingGroup``), and which of them are bound or assumed.
+"""The Pods of each PodGroup (``spec.schedulingGroup``), called a gang here, and which of them are bound or assumed.
 
-The scheduler reports the Pods that it sees, and GangScheduling those that it reserves. Pods without a group cost nothing.
+The scheduler registers the Pods that it observes, and the GangScheduling plugin marks the Pods that it reserves as placed. Pods without a
+group are not tracked.
 
 Upstream: pkg/scheduler/backend/podgroupmanager.
 """
@@ -14,7 +15,7 @@ GroupName = tuple[str, str]  # (namespace, name)
 
 
 class Gang:
-    """The Pods of one group by uid, in the order they came; ``placed`` are those that have a node."""
+    """The uids of one group's Pods, in order of arrival. ``placed`` are the members that have a node. Both dicts are ordered sets."""
 
     __slots__ = ("members", "placed")
 
@@ -31,7 +32,7 @@ class Gangs:
         self.activate: Callable[[Iterable[str]], object] = lambda uids: None
 
     def of(self, pod: PodInfo) -> Gang:
-        """The gang of a Pod that has a group."""
+        """Return the gang of a Pod that has a group, creating it if needed."""
         key = (pod.namespace, pod.facts.group)
         return self.by_name.get(key) or self.by_name.setdefault(key, Gang())
 
@@ -49,11 +50,11 @@ class Gangs:
         """Return a Pod to an earlier ``membership``."""
         is_member, is_placed = membership
         if not is_member:
-            self.lost(pod)
+            self.remove_member(pod)
             return
         self.place(pod)
         if not is_placed:
-            self.take_back(pod)
+            self.unplace(pod)
 
     def copy_from(self, other: "Gangs") -> None:
         """Replace all gangs by copies of those of another scheduler."""
@@ -73,12 +74,12 @@ class Gangs:
             gang = self.of(pod)
             gang.members[pod.uid] = gang.placed[pod.uid] = None
 
-    def take_back(self, pod: PodInfo) -> None:
+    def unplace(self, pod: PodInfo) -> None:
         """Undo ``place``."""
         if pod.facts.group:
             self.of(pod).placed.pop(pod.uid, None)
 
-    def lost(self, pod: PodInfo) -> None:
+    def remove_member(self, pod: PodInfo) -> None:
         """Remove a deleted or finished Pod from its gang."""
         if pod.facts.group:
             gang = self.of(pod)

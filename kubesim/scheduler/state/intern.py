@@ -1,6 +1,6 @@
-"""Number distinct values in order of appearance.
+"""Assign consecutive numbers to distinct values, in order of appearance.
 
-The node table stores the numbers, so a property of a value is computed once and looked up per row.
+The node table stores these numbers instead of label values or taints, so a property of a value is computed once and looked up per node.
 """
 
 from collections.abc import Hashable, Iterator
@@ -24,7 +24,7 @@ class Interner(Generic[V]):
         self._index_of: dict[V, int] = dict(zip(self._values, range(len(self._values))))
 
     def intern(self, value: V) -> int:
-        """The value's index, a new one if it has none. O(1)."""
+        """Return the value's index, adding the value if it is new. O(1)."""
         index = self._index_of.get(value)
         if index is None:
             index = self._index_of[value] = len(self._values)
@@ -36,7 +36,7 @@ class Interner(Generic[V]):
         return self._index_of.get(value, -1)
 
     def find_all(self, values: list[V]) -> list[int]:
-        """The indexes of values that have one."""
+        """Return the index of each value. Raises KeyError for a value that was not added."""
         return list(map(self._index_of.__getitem__, values))
 
     def __getitem__(self, index: int) -> V:

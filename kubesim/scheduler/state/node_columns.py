@@ -1,6 +1,7 @@
-"""The node table's data beside resources, by row: labels, host ports in use, claims in use and images.
+"""The parts of the node table other than resources: labels, host ports in use, PersistentVolumeClaims in use, and images.
 
-A label column is built when its key is first used, so a label that no selector names costs nothing.
+A row is a node's index in the table, and N is the number of rows. A label column is built when its key is first used, so a label that no
+selector names costs nothing.
 """
 
 from collections.abc import Mapping
@@ -17,7 +18,7 @@ ABSENT = 0  # the value number of a row without the label
 
 
 class LabelColumn:
-    """One label key: a number per row (``ids_N``, int32) and the values behind the numbers (index 0: absent)."""
+    """The values of one label key. ``ids_N`` (int32) has each row's index into ``values``; index 0 means that the label is absent."""
 
     __slots__ = ("ids_N", "key", "values")
 
@@ -83,7 +84,7 @@ class PortTable:
                 del addresses[address]
 
     def conflicts(self, ports: tuple[PortKey, ...]) -> list[Counts]:
-        """The Pods per row of each address and port that collides with one of these."""
+        """Return the per-row Pod counts of each host port in use that conflicts with one of ``ports``."""
         return [
             counts
             for address, protocol, port in ports
@@ -91,8 +92,8 @@ class PortTable:
             if collides(address, other)
         ]
 
-    def plain(self, row_count: int) -> dict[int, dict[PortKey, int]]:
-        """Row -> port -> how many Pods: for ``check``."""
+    def as_dict(self, row_count: int) -> dict[int, dict[PortKey, int]]:
+        """Return row -> port -> number of Pods, for the consistency check of the node table."""
         found: dict[int, dict[PortKey, int]] = {}
         for (protocol, port), addresses in self._in_use.items():
             for address, counts in addresses.items():

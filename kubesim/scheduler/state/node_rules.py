@@ -1,6 +1,6 @@
-"""What a Pod spec says about Node objects: tolerations, ``nodeSelector`` and node affinity.
+"""A Pod's node rules: the parts of its spec that constrain the Node object, namely tolerations, ``nodeSelector`` and node affinity.
 
-The rules compare by content, so all Pods with equal rules share masks and topology domains.
+The rules compare by content, so all Pods with equal rules share cached filter results and topology domains.
 """
 
 from collections.abc import Mapping
@@ -23,7 +23,7 @@ from kubesim.scheduler.state.node_selector import (
 from kubesim.scheduler.state.toleration import as_signature
 
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
-Preferred = tuple[tuple[int, Term], ...]
+Preferred = tuple[tuple[int, Term], ...]  # (weight, term) of each preferred node affinity term
 
 
 class Required(NamedTuple):
@@ -33,13 +33,13 @@ class Required(NamedTuple):
     terms: tuple[Term, ...] | None
 
     def match(self, labels: Mapping[str, str], name: str) -> bool:
-        """Whether one node satisfies both."""
+        """Return whether a node satisfies both the ``nodeSelector`` and the required node affinity."""
         if not requirements_match(self.labels, labels, name):
             return False
         return self.terms is None or any(term_matches(term, labels, name) for term in self.terms)
 
     def match_rows(self, table: LabelledRows, rows: RowsOrAll) -> Bools:
-        """``match`` for many rows: a bool array."""
+        """Return ``match`` for many nodes, given by their rows in the node table, as a bool array."""
         matched = requirements_match_rows(self.labels, table, rows)
         if self.terms is not None:
             any_term = np.zeros(len(matched), bool)
@@ -50,9 +50,9 @@ class Required(NamedTuple):
 
 
 class NodeRules(NamedTuple):
-    """One spec's rules. ``names_nodes``: a required term selects by node name, as in every Pod of a DaemonSet."""
+    """The node rules of one spec. ``names_nodes`` is true if a required term selects by node name, as in the Pods of a DaemonSet."""
 
-    tolerations: tuple[tuple[str, str, str, str], ...]
+    tolerations: tuple[tuple[str, str, str, str], ...]  # (key, operator, value, effect)
     required: Required
     preferred: Preferred
     names_nodes: bool

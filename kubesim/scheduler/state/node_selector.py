@@ -1,6 +1,7 @@
-"""Compiled node selectors: terms are ORed, and their requirements on labels and the node's name are ANDed.
+"""Parse and match node selectors. Terms are ORed, and a term's requirements on labels and the node's name are ANDed.
 
-``Requirement.matches`` is the reference. The ``*_rows`` functions give the same result for many rows of the node table.
+``Requirement.matches`` is the reference implementation. The ``*_rows`` functions give the same result for K nodes at once, given by their
+rows (indexes) in the node table.
 
 Upstream: k8s.io/component-helpers/scheduling/corev1/nodeaffinity, apimachinery/pkg/labels/selector.go.
 """
@@ -36,7 +37,7 @@ class LabelledRows(Protocol):
 
 
 class Requirement(NamedTuple):
-    """One expression; ``is_field`` means the node's name in place of a label."""
+    """One entry of ``matchExpressions``, or with ``is_field`` of ``matchFields``, which tests the node's name."""
 
     key: str
     operator: str
@@ -70,14 +71,18 @@ Term = tuple[Requirement, ...]  # ANDed; an empty term matches nothing
 
 def as_int64(text: str | None) -> int | None:
     """Parse a string as Go's ParseInt does; None if it fails."""
-    if not text or not text.lstrip("+-").isascii() or not text.lstrip("+-").isdigit() or len(text) - len(text.lstrip("+-")) > 1:
+    if not text:
+        return None
+    digits = text.lstrip("+-")
+    sign_count = len(text) - len(digits)
+    if not digits.isascii() or not digits.isdigit() or sign_count > 1:
         return None
     number = int(text)
     return number if -INT64_MAX - 1 <= number <= INT64_MAX else None
 
 
 def compile_term(term: Mapping[str, Any]) -> Term:
-    """A NodeSelectorTerm."""
+    """Parse a NodeSelectorTerm."""
     return (
         *[Requirement(e["key"], e["operator"], tuple(e.get("values") or ())) for e in term.get("matchExpressions") or ()],
         *[Requirement(f["key"], f["operator"], tuple(f.get("values") or ()), True) for f in term.get("matchFields") or ()],
@@ -90,7 +95,7 @@ def compile_terms(selector: Mapping[str, Any] | None) -> tuple[Term, ...] | None
 
 
 def compile_labels(labels: Mapping[str, str] | None) -> Term:
-    """A ``nodeSelector``: every label must be there with its value."""
+    """Parse a ``nodeSelector`` into a term that requires each label with its value."""
     return tuple(Requirement(key, "In", (value,)) for key, value in sorted(labels.items())) if labels else ()
 
 

@@ -33,19 +33,19 @@ from kubesim.scheduler.state.table_check import check_rows
 from kubesim.types import Object
 
 Taint = tuple[str, str, str]  # (key, value, effect)
-CAPACITY_FIRST = 64
-GROWTH_SHARE = 8  # a full table grows by one row in so many: every cached mask and score has this length
-COLUMNS_FIRST = 8
+INITIAL_CAPACITY = 64
+GROWTH_SHARE = 8  # a full table grows by only 1/8, because every cached mask and score array is as long as the table
+INITIAL_COLUMNS = 8
 NO_LABELS: Mapping[str, str] = {}
 FIXED_COLUMNS = (CPU, MEMORY, EPHEMERAL_STORAGE)
-_ORDINARY = frozenset((*FIXED_COLUMNS, PODS))
+_STANDARD_RESOURCES = frozenset((*FIXED_COLUMNS, PODS))
 _NO_TAINTS: tuple[Taint, ...] = ()
 
 
 class NodeTable:
     """The scheduler's nodes and their Pods. Other code may read the public arrays, and must not write them."""
 
-    def __init__(self, capacity: int = CAPACITY_FIRST) -> None:
+    def __init__(self, capacity: int = INITIAL_CAPACITY) -> None:
         self.capacity = _whole_blocks(max(1, capacity))
         self.row_count = 0
         self.node_count = 0
@@ -54,16 +54,17 @@ class NodeTable:
         self.layout = 0  # grows when the arrays are replaced by longer ones
         self.columns: Interner[str] = Interner(FIXED_COLUMNS)
         self.alive_N = np.zeros(self.capacity, np.uint8)
-        self.allocatable_NR = np.zeros((self.capacity, COLUMNS_FIRST), np.int64)
-        self.used_NR = np.zeros((self.capacity, COLUMNS_FIRST), np.int64)
+        self.allocatable_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
+        self.used_NR = np.zeros((self.capacity, INITIAL_COLUMNS), np.int64)
+        # The cpu and memory requests that scoring uses, with defaults for containers that request none (upstream's NonZeroRequested).
         self.nominal_used_N2 = np.zeros((self.capacity, 2), np.int64)
         self.pod_count_N = np.zeros(self.capacity, np.int64)
         self.pod_count_max_N = np.zeros(self.capacity, np.int64)
         self.volume_count_N = np.zeros(self.capacity, np.int64)  # the sum of ``PodFacts.volume_count``
         self.unschedulable_N = np.zeros(self.capacity, np.uint8)
-        self.taint_set_N = np.zeros(self.capacity, np.int32)
+        self.taint_set_N = np.zeros(self.capacity, np.int32)  # indexes into ``taint_sets``
         self.taint_sets: Interner[tuple[Taint, ...]] = Interner([_NO_TAINTS])
-        self.row_of: dict[str, int] = {}  # by node name, also while only its Pods are left
+        self.row_of: dict[str, int] = {}  # by node name; includes deleted nodes that still have Pods
         self.names: list[str | None] = []
         self.nodes: list[Object | None] = []
         self.labels: list[Mapping[str, str]] = []
@@ -76,20 +77,20 @@ class NodeTable:
         self.has_images = False  # a node has reported an image, now or earlier
         self.node_log = ChangeLog()
         self.pod_log = ChangeLog()
-        self.start_log = ChangeLog()  # rows where a Pod's start became known: only preemption reads it
+        self.start_log = ChangeLog()  # the rows where a Pod's start time became known; only preemption reads it
         self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
         self.rows.column_count = len(self.columns)
-        self.residents = Residents(self)
+        self.residents = Residents(self)  # the compiled part of ``add_pod`` and ``remove_pod``
         self.undo_log = UndoLog(self.rows)
         self.gpus = GpuColumns(self, GPU, share_of, devices_of)
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
-        self._free: list[int] = []
-        # The last ``allocatable``, its amounts and its Pod limit. The nodes of a pool share them.
-        self._last_size: tuple[Object | None, Ints, int] = (None, np.zeros(0, np.int64), 0)
+        self._free_rows: list[int] = []  # a heap
+        # The last ``status.allocatable`` that was parsed, its amounts by column and its Pod limit. The nodes of a pool share that object.
+        self._last_allocatable: tuple[Object | None, Ints, int] = (None, np.zeros(0, np.int64), 0)
         self._label_columns = LabelColumns()
         self._index = np.zeros(0, np.int64)  # all rows
-        self._asked: tuple[int, ...] = ()
-        self._changed: list[int] | None = None  # the last result of ``changed_rows``
+        self._last_positions: tuple[int, ...] = ()  # the arguments of the last ``changed_rows``, then the ends of both logs at that time
+        self._last_changed_rows: list[int] | None = None  # the last result of ``changed_rows``
 
     # ---- reading -------------------------------------------------------------------------------------------------------------
 
@@ -107,7 +108,7 @@ class NodeTable:
         return (row for row, node in enumerate(self.nodes) if node is not None)
 
     def named_N(self, names: frozenset[str] | None) -> Bools:
-        """The nodes with these names (None: all nodes): a new bool array (row_count,)."""
+        """Return a new bool array (row_count,) that marks the nodes with these names, or all nodes for None."""
         if names is None:
             return self.alive_N[: self.row_count].astype(bool)
         named_N = np.zeros(self.row_count, bool)
@@ -116,12 +117,12 @@ class NodeTable:
 
     def changed_rows(self, node_position: int, pod_position: int) -> list[int] | None:
         """Return the distinct rows that changed since these log positions, or None if all may have. Do not modify the list."""
-        asked = (node_position, pod_position, self.node_log.end, self.pod_log.end)
-        if asked != self._asked:  # a plugin's filter and score pass the same positions
+        positions = (node_position, pod_position, self.node_log.end, self.pod_log.end)
+        if positions != self._last_positions:  # a plugin's filter and score pass the same positions
             nodes, pods = self.node_log.since(node_position), self.pod_log.since(pod_position)
-            self._asked = asked
-            self._changed = None if nodes is None or pods is None else list(dict.fromkeys(nodes + pods))
-        return self._changed
+            self._last_positions = positions
+            self._last_changed_rows = None if nodes is None or pods is None else list(dict.fromkeys(nodes + pods))
+        return self._last_changed_rows
 
     def take(self, array: NDArray[Scalar], rows: RowsOrAll) -> NDArray[Scalar]:
         """The rows of an array: a view of all ``row_count`` when ``rows`` is None, else a copy of those."""
@@ -148,16 +149,17 @@ class NodeTable:
         return self._label_columns.column(key, self.labels, self.capacity)
 
     def demand(self, facts: PodFacts) -> Demand:
-        """Return a Pod's requests by column: cpu, memory, ephemeral storage, then the others by name. Cached in ``facts``."""
+        """Return the requests of a parsed Pod spec by column: cpu, memory, ephemeral storage, then others by name. Cached in ``facts``."""
         demand = facts.demand
         if demand is None and facts.like is not None:
             demand = facts.demand = self.demand(facts.like)
         if demand is None:
             real, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
             columns, amounts = [0, 1, 2], [real.get(CPU, 0), real.get(MEMORY, 0), real.get(EPHEMERAL_STORAGE, 0)]
-            for name in () if _ORDINARY.issuperset(real) else sorted(real.keys() - _ORDINARY):
-                columns.append(self.column(name))
-                amounts.append(real[name])
+            if not _STANDARD_RESOURCES.issuperset(real):
+                for name in sorted(real.keys() - _STANDARD_RESOURCES):
+                    columns.append(self.column(name))
+                    amounts.append(real[name])
             demand = facts.demand = Demand(columns, amounts, cpu, memory, scored_cpu, scored_memory)
         return demand
 
@@ -169,14 +171,14 @@ class NodeTable:
         if column >= self.allocatable_NR.shape[1]:
             self.allocatable_NR = _wider(self.allocatable_NR)
             self.used_NR = _wider(self.used_NR)
-            self._bind()
+            self._rebind_arrays()
         return column
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
     def set_node(self, node: Object) -> None:
         """Add a node or replace it by its new state. An unchanged part costs only an identity test."""
-        row = self._row(node["metadata"]["name"])
+        row = self._row_for(node["metadata"]["name"])
         old = self.nodes[row]
         if old is node:
             return
@@ -196,16 +198,16 @@ class NodeTable:
             self.node_epoch += 1
 
     def copy_nodes(self, other: "NodeTable") -> None:
-        """Fill this empty table with the nodes of another, each in the same row, since rows break ties."""
+        """Fill this empty table with the nodes of another. Each keeps its row, because the row order breaks ties between nodes."""
         for name in other.columns:
             self.column(name)
         for row, node_name in enumerate(other.names):
-            self._row(node_name or f"/{row}")  # no node has such a name
+            self._row_for(node_name or f"/{row}")  # a free row gets a placeholder that no node can be named
         for row, node in enumerate(other.nodes):
             if node is not None:
                 self.set_node(node)
             elif other.names[row] is None:
-                self._release(row)
+                self._release_if_empty(row)
 
     def remove_node(self, name: str) -> None:
         """Remove a node. Its Pods stay until they are removed. Unknown names are ignored."""
@@ -226,7 +228,7 @@ class NodeTable:
         self.images.set(row, None)
         self.rows.touch(row)
         self.node_log.append(row)
-        self._release(row)
+        self._release_if_empty(row)
 
     def _set_labels(self, row: int, node: Object) -> bool:
         labels = node["metadata"].get("labels") or NO_LABELS
@@ -258,12 +260,12 @@ class NodeTable:
         known = ((old.get("status") or {}).get("allocatable") or {}) if old is not None else None
         if allocatable is known or allocatable == known:
             return False
-        if allocatable is not self._last_size[0] or len(self._last_size[1]) != self.allocatable_NR.shape[1]:
+        if allocatable is not self._last_allocatable[0] or len(self._last_allocatable[1]) != self.allocatable_NR.shape[1]:
             amounts = node_amounts(allocatable)
             columns = {self.column(name): amount for name, amount in amounts.items() if name != PODS}  # it may widen the arrays
             size_R = np.array([columns.get(column, 0) for column in range(self.allocatable_NR.shape[1])], np.int64)
-            self._last_size = (allocatable, size_R, amounts.get(PODS, 0))
-        _, self.allocatable_NR[row], self.pod_count_max_N[row] = self._last_size
+            self._last_allocatable = (allocatable, size_R, amounts.get(PODS, 0))
+        _, self.allocatable_NR[row], self.pod_count_max_N[row] = self._last_allocatable
         return True
 
     def _set_images(self, row: int, node: Object, old: Object | None) -> None:
@@ -280,7 +282,7 @@ class NodeTable:
         """Add a Pod to a node and return the row. O(its resources and ports)."""
         row = self.row_of.get(node_name, -1)
         if row < 0:
-            row = self._row(node_name)
+            row = self._row_for(node_name)
         facts = info.facts
         if facts.demand is None:
             self.demand(facts)
@@ -312,7 +314,7 @@ class NodeTable:
             self.volume_count_N[row] -= info.facts.volume_count
         if info.facts.claims:
             self.claims.add(info.namespace, info.facts.claims, -1)
-        self._release(row)
+        self._release_if_empty(row)
 
     # ---- trials --------------------------------------------------------------------------------------------------------------
 
@@ -324,15 +326,16 @@ class NodeTable:
         """
         self.undo_log.complete()
         mark = self.undo_log.mark()
-        self.undo_log.record(self._rewind, self.pod_log.end)
+        self.undo_log.record(self._rewind_pod_log, self.pod_log.end)
         self.save_pods(row)
         try:
             yield
         finally:
             self.undo_log.undo(mark)
 
-    def _rewind(self, end: int) -> None:
-        if not self._asked or self._asked[-1] <= end:
+    def _rewind_pod_log(self, end: int) -> None:
+        """Drop the entries of ``pod_log`` after ``end``, unless ``changed_rows`` has already read beyond that position."""
+        if not self._last_positions or self._last_positions[-1] <= end:
             self.pod_log.rewind(end)
 
     def save_pods(self, row: int) -> None:
@@ -365,20 +368,20 @@ class NodeTable:
     def reclaim(self, row: int, name: str) -> None:
         """Give a freed row back to its last node. Rows break ties, so an undone removal must not move a node to a lower free row."""
         if self.names[row] is None:
-            self._free.remove(row)
-            heapq.heapify(self._free)
+            self._free_rows.remove(row)
+            heapq.heapify(self._free_rows)
             self.names[row] = name
             self.row_of[name] = row
 
     # ---- rows ----------------------------------------------------------------------------------------------------------------
 
-    def _row(self, name: str) -> int:
-        """The row of a name, the lowest free one if it has none."""
+    def _row_for(self, name: str) -> int:
+        """Return the row of a node name, assigning it the lowest free row if it has none."""
         row = self.row_of.get(name, -1)
         if row >= 0:
             return row
-        if self._free:
-            row = heapq.heappop(self._free)
+        if self._free_rows:
+            row = heapq.heappop(self._free_rows)
             self.names[row] = name
         else:
             row = self.row_count
@@ -392,13 +395,13 @@ class NodeTable:
         self.row_of[name] = row
         return row
 
-    def _release(self, row: int) -> None:
+    def _release_if_empty(self, row: int) -> None:
         """Free a row that has neither node nor Pods."""
         name = self.names[row]
         if name is not None and self.nodes[row] is None and not self.pods[row]:
             del self.row_of[name]
             self.names[row] = None
-            heapq.heappush(self._free, row)
+            heapq.heappush(self._free_rows, row)
 
     def _grow(self) -> None:
         self.capacity += _whole_blocks(self.capacity // GROWTH_SHARE)
@@ -416,25 +419,27 @@ class NodeTable:
             setattr(self, name, grown(getattr(self, name), self.capacity))
         self._label_columns.grow(self.capacity)
         self.layout += 1
-        self._bind()
+        self._rebind_arrays()
 
-    def _bind(self) -> None:
+    def _rebind_arrays(self) -> None:
+        """Point the compiled view ``rows`` at the current arrays, after they were replaced by larger ones."""
         self.rows.bind(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
 
     def check(self) -> None:
         """Compare every array with one rebuilt from the nodes and the Pods. Raises AssertionError. O(everything)."""
         check_rows(self)
         free = [row for row in range(self.row_count) if self.names[row] is None]
-        assert free == sorted(self._free), (free, self._free)
+        assert free == sorted(self._free_rows), (free, self._free_rows)
         self._label_columns.check(self.labels)
 
 
 def _whole_blocks(row_count: int) -> int:
+    """Round a number of rows up to a multiple of ``ROWS_PER_BLOCK``."""
     return -(-row_count // ROWS_PER_BLOCK) * ROWS_PER_BLOCK
 
 
 def _wider(array: Ints) -> Ints:
-    """A copy with twice the columns, zeros behind."""
+    """Return a copy with twice the columns. The new columns are zero."""
     wider = np.zeros((array.shape[0], array.shape[1] * 2), array.dtype)
     wider[:, : array.shape[1]] = array
     return wider

@@ -1,4 +1,4 @@
-"""The Pods that are nominated to a node. The class is compiled."""
+"""Re-export the compiled ``Nominator``, which tracks the pending Pods that have a nominated node."""
 
 from kubesim._core.scheduler.nominator import Nominator
 

@@ -1,6 +1,7 @@
-"""The objects beside nodes and Pods that plugins read: namespaces, Services, controllers, storage, devices and PodDisruptionBudgets.
+"""The API objects other than nodes and Pods that scheduler plugins read: namespaces, Services, controllers, storage, devices,
+PodDisruptionBudgets and PodGroups.
 
-Each resource has a version, which tells a cache when its results are stale.
+Each resource has a version counter, so that caches can detect stale results.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -10,9 +11,9 @@ from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels, from_object
 from kubesim.types import Object
 
-Groups = dict[Hashable, dict[str, Object]]  # objects by what they have in common, then by key
+Groups = dict[Hashable, dict[str, Object]]  # the result of a grouping function -> object key -> object
 NOTHING: dict[str, Object] = {}
-# What the default topology constraints and namespace selectors read: signatures of Pods depend on them.
+# Default topology spread constraints and namespace selectors read these, so a Pod's signature (its key in plugin caches) depends on them.
 SIGNATURE_RESOURCES = ("namespaces", "services", "replicationcontrollers", "replicasets", "statefulsets")
 STORAGE_RESOURCES = (
     "persistentvolumes",
@@ -28,24 +29,25 @@ RESOURCES = (*SIGNATURE_RESOURCES, *STORAGE_RESOURCES, *DEVICE_RESOURCES, "poddi
 CLUSTER_SCOPED = frozenset(
     ("namespaces", "persistentvolumes", "storageclasses", "csinodes", "csidrivers", "volumeattachments", "deviceclasses", "resourceslices")
 )
-SELECTING: dict[str, Callable[[Any], Selector]] = {"services": from_labels, "poddisruptionbudgets": from_object}
+SELECTOR_PARSERS: dict[str, Callable[[Any], Selector]] = {"services": from_labels, "poddisruptionbudgets": from_object}
 NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 
 
 class Objects:
     """Objects by resource and "namespace/name" (or name); every operation is O(1)."""
 
-    __slots__ = ("_added", "_assumed", "_by_resource", "_groups", "_ranks", "_version", "observers", "selectors", "signature_version")
+    __slots__ = ("_added_count", "_assumed", "_by_resource", "_groups", "_ranks", "_version", "observers", "selectors", "signature_version")
 
     def __init__(self) -> None:
         self._by_resource: dict[str, dict[str, Object]] = {}
         self._version: dict[str, int] = {}
-        self._assumed: dict[tuple[str, str], list[Object]] = {}  # (resource, key) -> the object as it was, then each Pod's assumption
+        self._assumed: dict[tuple[str, str], list[Object]] = {}  # (resource, key) -> the original object, then each assumed state
         self._ranks: dict[tuple[str, str], int] = {}
-        self._added = 0
-        self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, and what they are grouped by
+        self._added_count = 0
+        self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, then by grouping function
         self.observers: dict[str, list[Callable[[Object | None, Object | None], None]]] = {}  # by resource; called with (old, new)
-        self.selectors: dict[str, SelectorIndex[str]] = {resource: SelectorIndex() for resource in SELECTING}  # of Pods, by key
+        # The Pod selectors of Services and PodDisruptionBudgets, by resource and object key.
+        self.selectors: dict[str, SelectorIndex[str]] = {resource: SelectorIndex() for resource in SELECTOR_PARSERS}
         self.signature_version = 0  # grows when a Pod's signature may have changed
 
     def set(self, resource: str, obj: Object) -> None:
@@ -57,8 +59,8 @@ class Objects:
         before = known.get(key)
         known[key] = obj
         if before is None:
-            self._added += 1
-            self._ranks[resource, key] = self._added
+            self._added_count += 1
+            self._ranks[resource, key] = self._added_count
         self._index(resource, key, before, obj)
         if before is None or _relevant_part(resource, before) != _relevant_part(resource, obj):
             self._bump_version(resource)
@@ -112,10 +114,10 @@ class Objects:
                     del groups[group_of(old)]
             if new is not None:
                 groups.setdefault(group_of(new), {})[key] = new
-        if resource in SELECTING:
+        if resource in SELECTOR_PARSERS:
             self.selectors[resource].remove(key)
             if new is not None and (selector := (new.get("spec") or {}).get("selector")):
-                self.selectors[resource].set(key, SELECTING[resource](selector), (key.partition("/")[0],))
+                self.selectors[resource].set(key, SELECTOR_PARSERS[resource](selector), (key.partition("/")[0],))
         for observe in self.observers.get(resource, ()):
             observe(old, new)
 
@@ -163,7 +165,7 @@ def _relevant_part(resource: str, obj: Object) -> Any:
 
 
 def key_of(resource: str, obj: Object) -> str:
-    """ "namespace/name", or the name of what has no namespace."""
+    """Return an object's key: ``namespace/name``, or only the name for a cluster-scoped resource."""
     metadata = obj["metadata"]
     name: str = metadata["name"]
     return name if resource in CLUSTER_SCOPED else f"{metadata.get('namespace') or 'default'}/{name}"

@@ -1,7 +1,7 @@
-"""The parsed Pod spec (``PodFacts``), which all Pods of one template share, and its cache.
+"""``PodFacts``, the parsed form of a Pod spec, which all Pods of one template share, and ``FactsMemo``, the cache of parsed specs.
 
-The cache is keyed by the identity of the spec's parts. Input is interned at the public boundary, so equal parts are the same object even
-where each Pod has its own spec.
+The cache is keyed by the ``id`` of each spec field that plugins read. Objects are interned when they enter kubesim, so equal field values
+are the same Python object even where each Pod has its own spec.
 """
 
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.pods import Facts, identity_key
 from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
 from kubesim.api.memo import make_room
-from kubesim.scheduler.state.affinity_terms import NO_TERMS, carried_terms, has_pod_terms
+from kubesim.scheduler.state.affinity_terms import NO_TERMS, affinity_terms_of, has_pod_terms
 from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
 from kubesim.scheduler.state.pod_index import AffinityTerm
 from kubesim.scheduler.state.requests import PodRequests, is_sidecar, requests_of
@@ -24,11 +24,11 @@ ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Mapping[str, str] = {}
 FACTS_MAX = 16384
 NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
-# Features: what makes a built-in plugin relevant to a Pod. ``Framework.features`` adds those that do not follow from the template.
+# Feature bits: each makes some built-in plugins relevant to a Pod. ``Framework.features`` adds the bits that do not follow from the spec.
 HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = (1 << bit for bit in range(7))
 TERMINAL_PHASES = ("Succeeded", "Failed")
-# What any plugin may read of a spec. hostname, volumes of ConfigMaps and the like differ between Pods without a difference here.
-PARTS = (
+# The non-scalar spec fields that plugins read. Pods that differ only in other fields, such as hostname, share one ``PodFacts``.
+SCHEDULING_FIELDS = (
     "containers",
     "initContainers",
     "overhead",
@@ -43,8 +43,8 @@ PARTS = (
     "schedulingGroup",
 )
 
-ASKING = PARTS[:4]  # these decide the requests; Pods of a DaemonSet or StatefulSet differ only in other parts
-SCALARS = ("priority", "preemptionPolicy", "schedulerName", "hostNetwork")
+REQUEST_FIELDS = SCHEDULING_FIELDS[:4]  # these decide the requests, and are equal in all Pods of a DaemonSet or StatefulSet
+SCALAR_FIELDS = ("priority", "preemptionPolicy", "schedulerName", "hostNetwork")
 _NO_TERMS_YET = ("", NO_TERMS)
 
 
@@ -61,12 +61,12 @@ class PodFacts(Facts):
         self.priority: int = spec.get("priority") or 0
         self.preemption_policy: str = spec.get("preemptionPolicy") or "PreemptLowerPriority"
         self.scheduler_name: str = spec.get("schedulerName") or DEFAULT_SCHEDULER_NAME
-        self.node_rules = node_rules or rules_of(*_rule_parts(spec))
+        self.node_rules = node_rules or rules_of(*_node_rule_fields(spec))
         gates, group, volumes = spec.get("schedulingGates"), spec.get("schedulingGroup"), spec.get("volumes")
         self.gates: tuple[str, ...] = tuple(gate["name"] for gate in gates) if gates else ()
         self.group: str = (group and group.get("podGroupName")) or ""
         self.demand: Demand | None = None  # set by the node table, since it holds column numbers
-        self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes)) if volumes else 0  # those that a driver may have to attach
+        self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes)) if volumes else 0  # only volumes that may need attaching
         self.features = (HOST_PORTS if self.host_ports else 0) | (DEVICES if spec.get("resourceClaims") else 0)
         self.claims: tuple[str, ...] = ()
         self.has_claims = False
@@ -76,12 +76,12 @@ class PodFacts(Facts):
             self.has_claims = bool(self.claims) or any("ephemeral" in v for v in volumes)
         self.has_pod_terms = "affinity" in spec and has_pod_terms(spec)
         self.features |= (POD_TERMS if self.has_pod_terms else 0) | (SPREAD if spec.get("topologySpreadConstraints") else 0)
-        self.cached_terms = _NO_TERMS_YET  # of the last namespace
+        self.cached_terms = _NO_TERMS_YET  # (namespace, terms) of the last call of ``terms``
 
     def terms(self, namespace: str) -> tuple[AffinityTerm, ...]:
         """The Pod's affinity terms when it is in this namespace."""
         if self.has_pod_terms and self.cached_terms[0] != namespace:
-            self.cached_terms = (namespace, carried_terms(self.spec, namespace))
+            self.cached_terms = (namespace, affinity_terms_of(self.spec, namespace))
         return self.cached_terms[1]
 
     def __repr__(self) -> str:
@@ -89,48 +89,49 @@ class PodFacts(Facts):
 
 
 class FactsMemo:
-    """Parsed specs by the identity of their parts. Beyond ``FACTS_MAX`` entries the oldest are dropped."""
+    """Parsed specs, keyed by the identity of their fields. Beyond ``FACTS_MAX`` entries the oldest are dropped."""
 
-    __slots__ = ("_by_asking", "_by_parts", "_by_spec", "_rules")
+    __slots__ = ("_by_fields", "_by_request_fields", "_by_spec", "_rules")
 
     def __init__(self) -> None:
-        self._by_spec: dict[int, PodFacts] = {}  # facts hold their spec, so these ids stay valid
-        self._by_parts: dict[object, PodFacts] = {}
-        self._by_asking: dict[object, PodFacts] = {}
-        self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}
+        self._by_spec: dict[int, PodFacts] = {}  # keyed by id(spec); the value keeps the spec alive so that the id is not reused
+        self._by_fields: dict[object, PodFacts] = {}
+        self._by_request_fields: dict[object, PodFacts] = {}
+        self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}  # keyed by the fields' ids; the value keeps the fields alive
 
     def facts(self, spec: Object) -> PodFacts:
-        """The facts of a spec; O(1) when its parts were seen before."""
+        """Return the parsed form of a spec. O(1) if a spec with the same field values was parsed before."""
         facts = self._by_spec.get(id(spec))
         if facts is not None:
             return facts
-        key = identity_key(spec, PARTS, SCALARS)
-        facts = self._by_parts.get(key)
+        key = identity_key(spec, SCHEDULING_FIELDS, SCALAR_FIELDS)
+        facts = self._by_fields.get(key)
         if facts is None:
-            if len(self._by_parts) >= FACTS_MAX:
-                for entries in (self._by_spec, self._by_parts, self._by_asking):
+            if len(self._by_fields) >= FACTS_MAX:
+                for entries in (self._by_spec, self._by_fields, self._by_request_fields):
                     make_room(entries, FACTS_MAX)
-            asking = identity_key(spec, ASKING, ())
-            facts = self._by_spec[id(spec)] = self._by_parts[key] = PodFacts(spec, self._by_asking.get(asking), self._node_rules(spec))
-            self._by_asking.setdefault(asking, facts)
+            request_key = identity_key(spec, REQUEST_FIELDS, ())
+            facts = PodFacts(spec, self._by_request_fields.get(request_key), self._node_rules(spec))
+            self._by_spec[id(spec)] = self._by_fields[key] = facts
+            self._by_request_fields.setdefault(request_key, facts)
         return facts
 
     def _node_rules(self, spec: Object) -> NodeRules:
-        parts = _rule_parts(spec)
-        if not any(parts):
+        fields = _node_rule_fields(spec)
+        if not any(fields):
             return NO_RULES
-        key = tuple(map(id, parts))
+        key = tuple(map(id, fields))
         if key not in self._rules:
             make_room(self._rules, FACTS_MAX)
-            self._rules[key] = (rules_of(*parts), parts)
+            self._rules[key] = (rules_of(*fields), fields)
         return self._rules[key][0]
 
     def info(self, obj: Object) -> PodInfo:
-        """A Pod object with its facts."""
+        """Return a Pod object paired with its parsed spec."""
         return PodInfo(obj, self.facts(obj["spec"]))
 
 
-def _rule_parts(spec: Object) -> tuple[Any, Any, Any]:
+def _node_rule_fields(spec: Object) -> tuple[Any, Any, Any]:
     affinity = spec.get("affinity")
     return spec.get("tolerations"), spec.get("nodeSelector"), affinity.get("nodeAffinity") if affinity else None
 

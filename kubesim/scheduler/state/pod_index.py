@@ -1,8 +1,10 @@
 """Pod counts per node for topology spread and Pod affinity, updated as Pods are added and removed.
 
-A ``PodGroup`` holds the Pods that no selector can tell apart: same namespace, labels and terminating state. A ``Counter`` counts, per row,
-the Pods that match a ``PodQuery``; each group knows the counters that it matches. A ``Carrier`` counts, per row, the Pods that have one
-affinity term, which may attract or repel an incoming Pod.
+There are three kinds of count, each with one value per row (a node's index in the node table):
+
+- A ``PodGroup`` counts the Pods with the same namespace, labels and terminating state. It is unrelated to the PodGroup API object.
+- A ``Counter`` counts the Pods that match a ``PodQuery``. Each group lists the counters whose query it matches.
+- A ``Carrier`` counts the Pods that have (carry) one affinity or anti-affinity term.
 
 Counts are sparse (``_core/scheduler/counts``). They equal those that upstream computes in each PreFilter.
 """
@@ -17,9 +19,9 @@ from kubesim.api.selectors import Requirement, selector_of
 
 Labels = Mapping[str, str]
 Requirements = tuple[Requirement, ...] | None  # None matches nothing
-SWEEP_MIN = 2048  # counters and carriers
+SWEEP_MIN = 2048  # ``sweep`` does nothing while there are fewer counters and carriers than this
 Pair = tuple[str, str]  # a label and its value
-GroupKey = tuple[str, tuple[Pair, ...], bool]
+GroupKey = tuple[str, tuple[Pair, ...], bool]  # (namespace, labels, is terminating)
 
 
 @lru_cache(4096)
@@ -66,9 +68,9 @@ class AffinityTerm(NamedTuple):
 
     def matches(self, namespace: str, labels: Labels, namespace_labels: Labels) -> bool:
         """Return whether the term selects a Pod."""
-        return self.reaches(namespace, namespace_labels) and selector_of(self.requirements).matches(labels)
+        return self.applies_to_namespace(namespace, namespace_labels) and selector_of(self.requirements).matches(labels)
 
-    def reaches(self, namespace: str, namespace_labels: Labels) -> bool:
+    def applies_to_namespace(self, namespace: str, namespace_labels: Labels) -> bool:
         """Return whether the term applies to a namespace."""
         return namespace in self.namespaces or selector_of(self.namespace_requirements).matches(namespace_labels)
 
@@ -82,11 +84,11 @@ class PodIndex:
     def __init__(self) -> None:
         self.term_epoch = 0  # grows when ``carriers`` changes
         self.generation = 0  # grows when counters and carriers were dropped, so caches must look theirs up again
-        self.has_questions = False  # until the first counter, a group is only an entry of ``groups``, which ``Residents`` then keeps
+        self.has_questions = False  # while this is false, the compiled ``Residents`` maintains ``groups`` directly
         self._sweep_at = SWEEP_MIN
         self.carriers: dict[AffinityTerm, Carrier] = {}
         self.groups: dict[GroupKey, PodGroup] = {}
-        self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # key -> value, for the keys that questions name
+        self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # label -> value -> groups; only for queried labels
         self._counters: dict[PodQuery, Counter] = {}
         self._counters_by_selector: SelectorIndex[Counter] = SelectorIndex()  # by their first selector
         self._carriers_by_selector: SelectorIndex[Carrier] = SelectorIndex()
@@ -105,10 +107,12 @@ class PodIndex:
     def _new_group(self, key: GroupKey) -> PodGroup:
         group = self.groups[key] = PodGroup()
         if self._counters:
-            for counter in self._counters_by_selector.selecting(key[0], dict(key[1])):
-                if (len(counter.question.selectors) == 1 and not key[2]) or counter.question.matches(key):  # the first selector matches
+            namespace, labels, is_terminating = key
+            for counter in self._counters_by_selector.selecting(namespace, dict(labels)):
+                # The index has already matched the query's first selector.
+                if (len(counter.question.selectors) == 1 and not is_terminating) or counter.question.matches(key):
                     group.counters += (counter,)
-            for label, value in key[1]:
+            for label, value in labels:
                 if label in self._groups_by_label:
                     self._groups_by_label[label].setdefault(value, {})[key] = group
         return group
@@ -126,12 +130,12 @@ class PodIndex:
         if by_value is None:
             by_value = self._groups_by_label[label] = {}
             for key, group in self.groups.items():
-                if (its := dict(key[1]).get(label)) is not None:
-                    by_value.setdefault(its, {})[key] = group
+                if (group_value := dict(key[1]).get(label)) is not None:
+                    by_value.setdefault(group_value, {})[key] = group
         return by_value.get(value, {})
 
     def carrier(self, term: AffinityTerm) -> Carrier:
-        """The carrier of a term; a new one has no Pods."""
+        """Return the counts of the Pods that have this term, creating empty counts for a new term."""
         carrier = self.carriers.get(term)
         if carrier is None:
             carrier = self.carriers[term] = Carrier(term)
@@ -147,33 +151,34 @@ class PodIndex:
     def meaning(self, namespace: str, labels: Labels, namespace_labels: Labels) -> list[Carrier]:
         """Return the carriers whose term selects a Pod, oldest first."""
         selecting = self._carriers_by_selector.selecting(namespace, labels)
-        return [each for each in selecting if each.term.reaches(namespace, namespace_labels)]
+        return [each for each in selecting if each.term.applies_to_namespace(namespace, namespace_labels)]
 
-    def counter(self, question: PodQuery) -> Counter:
+    def counter(self, query: PodQuery) -> Counter:
         """Return the counter of a query. The first call visits the groups that have the query's rarest label; later ones are O(1)."""
-        counter = self._counters.get(question)
+        counter = self._counters.get(query)
         if counter is None:
-            counter = self._counters[question] = Counter(question)
+            counter = self._counters[query] = Counter(query)
             self.has_questions = True
-            namespaces, requirements = question.selectors[0]
+            namespaces, requirements = query.selectors[0]
             selector = selector_of(requirements)
             self._counters_by_selector.set(counter, selector, namespaces)
-            for key, group in min([self.groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len).items():
-                if question.matches(key):
+            candidates = min([self.groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len)
+            for key, group in candidates.items():
+                if query.matches(key):
                     group.counters += (counter,)
                     counter.add_all(group)
         return counter
 
     def sweep(self) -> None:
-        """Before a cycle: drop the counters and carriers without Pods if they are the majority. O(1), amortized."""
+        """Drop the counters and carriers without Pods if they are the majority. Call it before a cycle. Amortized O(1)."""
         total = len(self._counters) + len(self.carriers)
         if total < self._sweep_at:
             return
-        questions = [question for question, counter in self._counters.items() if not counter.size]
+        queries = [query for query, counter in self._counters.items() if not counter.size]
         terms = [term for term, carrier in self.carriers.items() if not carrier.size]
-        if 2 * (len(questions) + len(terms)) > total:
-            for question in questions:
-                self._counters_by_selector.remove(self._counters.pop(question))
+        if 2 * (len(queries) + len(terms)) > total:
+            for query in queries:
+                self._counters_by_selector.remove(self._counters.pop(query))
             for term in terms:
                 self._carriers_by_selector.remove(self.carriers.pop(term))
             self.generation += 1
@@ -181,11 +186,11 @@ class PodIndex:
         self._sweep_at = max(SWEEP_MIN, 2 * (len(self._counters) + len(self.carriers)))
 
     def check(self, pods_by_row: list[Any]) -> None:
-        """Compare every count with one made anew from ``pods_by_row``: (group key, terms) of each Pod. Raises AssertionError."""
+        """Compare every count with one rebuilt from ``pods_by_row``, which has each Pod's (group key, terms). Raises AssertionError."""
         assert self.groups.keys() == {key for pods in pods_by_row for key, _ in pods}
-        for question, counter in self._counters.items():
-            counts = [sum(question.matches(key) for key, _ in pods) for pods in pods_by_row]
-            assert counter.dense(len(counts)).tolist() == counts, question
+        for query, counter in self._counters.items():
+            counts = [sum(query.matches(key) for key, _ in pods) for pods in pods_by_row]
+            assert counter.dense(len(counts)).tolist() == counts, query
         for term, carrier in self.carriers.items():
             counts = [sum(terms.count(term) for _, terms in pods) for pods in pods_by_row]
             assert carrier.dense(len(counts)).tolist() == counts, term

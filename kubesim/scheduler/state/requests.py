@@ -35,8 +35,8 @@ class PodRequests(NamedTuple):
     """A Pod's requests by resource name; the nominal pairs are (cpu millicores, memory bytes)."""
 
     real: Amounts
-    nominal_used: tuple[int, int]
-    nominal_scored: tuple[int, int]
+    nominal_used: tuple[int, int]  # what the Pod adds to its node once it is there
+    nominal_scored: tuple[int, int]  # what counts while nodes are scored for the Pod
 
 
 def is_sidecar(container: Object) -> bool:
@@ -57,14 +57,14 @@ def requests_of(spec: Object) -> PodRequests:
 
 def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
-    asked = {name for container in containers for name in _own(container)}
-    missing = {name: amount for name, amount in DEFAULTS.items() if name not in asked and name not in pod_level}
-    used = effective(spec, lambda container: {**missing, **_own(container)})
+    requested_names = {name for container in containers for name in _container_requests(container)}
+    missing = {name: amount for name, amount in DEFAULTS.items() if name not in requested_names and name not in pod_level}
+    used = effective(spec, lambda container: {**missing, **_container_requests(container)})
     used.update({name: amount for name, amount in pod_level.items() if is_pod_level(name)})
     for name, amount in amounts_of(spec.get("overhead")).items():
         used[name] = used.get(name, 0) + amount
     return used
 
 
-def _own(container: Object) -> Amounts:
+def _container_requests(container: Object) -> Amounts:
     return amounts_of((container.get("resources") or {}).get("requests"))

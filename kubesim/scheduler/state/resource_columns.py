@@ -1,6 +1,9 @@
-"""The resources that a score looks at, for one Pod: their columns in the node table, requests and weights.
+"""The resources that NodeResourcesFit and NodeResourcesBalancedAllocation score for one Pod, and their usage on each node.
 
-Shared by NodeResourcesFit and NodeResourcesBalancedAllocation. Upstream: plugins/noderesources/resource_allocation.go.
+The node table has one row per node and one column per resource. Real requests are those in the spec. Nominal requests (upstream's
+NonZeroRequested) add a default for containers without a cpu or memory request.
+
+Upstream: plugins/noderesources/resource_allocation.go.
 """
 
 from collections.abc import Iterable, Mapping
@@ -19,7 +22,7 @@ DEFAULT_RESOURCES = ((CPU, 1), (MEMORY, 1))
 
 
 class ResourceColumns(NamedTuple):
-    """Parallel lists; ``nominal`` is 0 or 1 (a column of ``nominal_used_N2``) or REAL (``used_NR``)."""
+    """Parallel lists with one entry per resource. ``nominal`` is a column of ``nominal_used_N2``, or ``REAL`` to read ``used_NR``."""
 
     columns: list[int]
     requests: list[int]
@@ -33,9 +36,9 @@ def weighted_resources(specs: Iterable[Mapping[str, Any]] | None) -> tuple[tuple
 
 
 def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "NodeTable", is_nominal: bool) -> ResourceColumns:
-    """What a score looks at. Extended resources that the Pod does not request are left out.
+    """Return the columns, requests and weights to score for a Pod. Extended resources that the Pod does not request are left out.
 
-    ``is_nominal``: cpu and memory are the nominal amounts (NodeResourcesFit) in place of the real ones.
+    With ``is_nominal``, as for NodeResourcesFit, cpu and memory use the nominal requests instead of the real ones.
     """
     requests = pod.facts.requests
     found = ResourceColumns([], [], [], [])
@@ -51,19 +54,19 @@ def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "Node
     return found
 
 
-def use_of_rows(wanted: ResourceColumns, table: "NodeTable", rows: RowsOrAll, with_request: bool = True) -> list[tuple[Ints, Ints, int]]:
-    """(use with the Pod, allocatable, weight) of each resource: int64 arrays over ``rows``."""
+def usage_of_rows(scored: ResourceColumns, table: "NodeTable", rows: RowsOrAll, with_request: bool = True) -> list[tuple[Ints, Ints, int]]:
+    """Return (used, allocatable, weight) per resource, with int64 arrays over ``rows``. ``with_request`` counts the Pod as used."""
     found = []
-    for column, request, weight, nominal in zip(*wanted):
+    for column, request, weight, nominal in zip(*scored):
         used = table.take(table.used_NR[:, column] if nominal == REAL else table.nominal_used_N2[:, nominal], rows)
         found.append((used + (request if with_request else 0), table.take(table.allocatable_NR[:, column], rows), weight))
     return found
 
 
-def use_after(wanted: ResourceColumns, table: "NodeTable", row: int, with_request: bool = True) -> list[tuple[int, int, int]]:
-    """(use with the Pod, allocatable, weight) of each resource that one row has any of: for the reference methods."""
+def usage_of_row(scored: ResourceColumns, table: "NodeTable", row: int, with_request: bool = True) -> list[tuple[int, int, int]]:
+    """Like ``usage_of_rows`` for one row, without the resources that the node lacks. The reference implementations use it."""
     found = []
-    for column, request, weight, nominal in zip(*wanted):
+    for column, request, weight, nominal in zip(*scored):
         allocatable = int(table.allocatable_NR[row, column])
         used = int(table.used_NR[row, column] if nominal == REAL else table.nominal_used_N2[row, nominal])
         if allocatable:

@@ -1,4 +1,4 @@
-"""Topology spread constraints, compiled: the Pod's own, or the profile's defaults with the selector of its Services and owner.
+"""Parse a Pod's topology spread constraints. A Pod without any gets the profile's defaults, which select by its Services and owner.
 
 Upstream: plugins/podtopologyspread/common.go, plugins/helper/spread.go (DefaultSelector).
 """
@@ -22,25 +22,28 @@ SYSTEM_DEFAULTS: tuple[Mapping[str, Any], ...] = (
 
 
 class Constraint(NamedTuple):
-    """One constraint; ``requirements`` None selects nothing, () everything."""
+    """One constraint. ``requirements`` is its label selector: None selects no Pod, and () selects every Pod."""
 
-    key: str
+    key: str  # topologyKey
     max_skew: int
     requirements: Requirements
-    is_self_matched: bool
-    domain_count_min: int
-    honors_affinity: bool
-    honors_taints: bool
+    is_self_matched: bool  # the selector matches the Pod that has the constraint
+    domain_count_min: int  # minDomains
+    honors_affinity: bool  # nodeAffinityPolicy is Honor
+    honors_taints: bool  # nodeTaintsPolicy is Honor
 
-    def question(self, namespace: str) -> PodQuery | None:
-        """What to count; None when nothing counts, as for an empty selector."""
+    def pod_query(self, namespace: str) -> PodQuery | None:
+        """Return the query for the Pods that the constraint counts; None if it counts none, as with an empty selector."""
         if not self.requirements:
             return None
         return PodQuery((PodSelector(only(namespace), self.requirements),), counts_terminating=False)
 
 
 def compiled(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:
-    """The constraints with this action, ``matchLabelKeys`` merged in (again, where the apiserver has done it)."""
+    """Parse the constraints whose ``whenUnsatisfiable`` is ``action``.
+
+    ``matchLabelKeys`` is merged into the selector. That changes nothing if the apiserver has already merged it.
+    """
     found = []
     for constraint in constraints:
         if constraint["whenUnsatisfiable"] == action:
@@ -65,8 +68,8 @@ def _compile(constraint: Mapping[str, Any], requirements: Requirements, is_self_
     )
 
 
-def defaults(constraints: Sequence[Mapping[str, Any]], action: str, pod: PodInfo, objects: Objects) -> tuple[Constraint, ...]:
-    """The profile's default constraints with this action, for a Pod without any of its own; none when nothing selects the Pod."""
+def default_constraints(constraints: Sequence[Mapping[str, Any]], action: str, pod: PodInfo, objects: Objects) -> tuple[Constraint, ...]:
+    """Return the default constraints whose ``whenUnsatisfiable`` is ``action``; none if no Service or owner selects the Pod."""
     wanted = [constraint for constraint in constraints if constraint["whenUnsatisfiable"] == action]
     requirements = default_selector(pod, objects) if wanted else ()
     if not requirements:
@@ -76,7 +79,7 @@ def defaults(constraints: Sequence[Mapping[str, Any]], action: str, pod: PodInfo
 
 
 def default_selector(pod: PodInfo, objects: Objects) -> tuple[Requirement, ...]:
-    """The labels of all Services that select the Pod, and the selector of its owner. O(labels)."""
+    """Return the combined selectors of the Pod's owner and of all Services that select the Pod. O(labels)."""
     services = objects.selectors["services"]
     merged = dict([pair for key in services.selecting(pod.namespace, pod.labels) for pair in services.selectors[key].pairs])
     requirements = [Requirement(key, EQUALS, (merged[key],)) for key in sorted(merged)]

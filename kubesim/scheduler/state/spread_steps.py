@@ -1,6 +1,9 @@
-"""Topology spread constraints as compiled steps, and which nodes count for a constraint.
+"""Turn topology spread constraints into steps (the filters and scores of the compiled cycle), and find the nodes that count for them.
 
-Dimension key: N rows. Upstream: plugins/podtopologyspread/common.go (matchNodeInclusionPolicies).
+Hard constraints are ``DoNotSchedule`` and soft ones ``ScheduleAnyway``. Arrays with the suffix ``_N`` have one entry per row (node) of the
+node table.
+
+Upstream: plugins/podtopologyspread/common.go (matchNodeInclusionPolicies).
 """
 
 from typing import NamedTuple
@@ -11,7 +14,7 @@ from kubesim._core.scheduler.counts import Counts, Topology
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Evenness, Skew
 from kubesim.scheduler.state.arrays import Bools
-from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.domains import DomainCache
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.spread_constraints import Constraint
@@ -20,8 +23,8 @@ from kubesim.scheduler.state.toleration import NO_EXECUTE, NO_SCHEDULE, first_un
 HOSTNAME = "kubernetes.io/hostname"
 
 
-class Counted(NamedTuple):
-    """The hard or the soft constraints of a Pod, the Pods that each counts, and the keys that a node needs to count at all."""
+class CountedConstraints(NamedTuple):
+    """A Pod's hard or soft constraints, the per-node counts of the Pods that each selects, and the labels that a node needs to count."""
 
     constraints: tuple[Constraint, ...] = ()
     counters: tuple[Counts, ...] = ()
@@ -43,42 +46,45 @@ def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], 
         found_N &= pod.facts.node_rules.required.match_rows(table, None)
     if constraint.honors_taints:
         tolerations = pod.facts.spec.get("tolerations") or ()
-        fine = [first_untolerated(taints, tolerations, (NO_SCHEDULE, NO_EXECUTE)) is None for taints in table.taint_sets]
-        found_N &= np.array(fine, bool)[table.taint_set_N[: table.row_count]]
+        tolerated_sets = [first_untolerated(taints, tolerations, (NO_SCHEDULE, NO_EXECUTE)) is None for taints in table.taint_sets]
+        found_N &= np.array(tolerated_sets, bool)[table.taint_set_N[: table.row_count]]
     return found_N
 
 
-def filter_steps(hard: Counted, pod: PodInfo, domains: Domains) -> list[Step]:
+def filter_steps(hard: CountedConstraints, pod: PodInfo, domains: DomainCache) -> list[Step]:
     """One step per hard constraint."""
     return [
-        Skew(counter, _topology(each, hard.keys, pod, domains), each.max_skew - each.is_self_matched, each.domain_count_min)
+        Skew(counter, _cached_topology(each, hard.keys, pod, domains), each.max_skew - each.is_self_matched, each.domain_count_min)
         for each, counter in zip(hard.constraints, hard.counters)
     ]
 
 
-def score_step(soft: Counted, pod: PodInfo, domains: Domains, weight: int) -> Step:
+def score_step(soft: CountedConstraints, pod: PodInfo, domains: DomainCache, weight: int) -> Step:
     """One step for all soft constraints."""
     terms = []
     for each, counter in zip(soft.constraints, soft.counters):
         if each.key == HOSTNAME:
-            terms.append((counter, domains.cached(_per_node, _per_node, domains), each.max_skew - 1))
-        elif soft.keys or len(domains.table.label_column(each.key).values) > 1:  # else no node ever had the key
-            terms.append((counter, _topology(each, soft.keys, pod, domains), each.max_skew - 1))
+            terms.append((counter, domains.cached(_hostname_topology, _hostname_topology, domains), each.max_skew - 1))
+        elif soft.keys or len(domains.table.label_column(each.key).values) > 1:  # skip a key that no node ever had
+            terms.append((counter, _cached_topology(each, soft.keys, pod, domains), each.max_skew - 1))
     return Evenness(weight, terms, bool(soft.keys))
 
 
-def _per_node(domains: Domains) -> Topology:
-    """Scoring counts each node's own Pods for the host name, whatever the label's value."""
+def _hostname_topology(domains: DomainCache) -> Topology:
+    """Return one domain per node. For the hostname key, scoring counts each node's own Pods whatever the label's value."""
     return domains.build(HOSTNAME, np.arange(domains.table.capacity))
 
 
-def _topology(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo, domains: Domains) -> Topology:
+def _cached_topology(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo, domains: DomainCache) -> Topology:
     rules = pod.facts.node_rules
-    key = (_build, constraint.key, keys, constraint.honors_affinity and rules.required, constraint.honors_taints and rules.tolerations)
-    return domains.cached(key, _build, constraint, keys, pod, domains)
+    # The Pod's node selectors and tolerations are part of the cache key only if the constraint honors them.
+    required = constraint.honors_affinity and rules.required
+    tolerations = constraint.honors_taints and rules.tolerations
+    key = (_build_topology, constraint.key, keys, required, tolerations)
+    return domains.cached(key, _build_topology, constraint, keys, pod, domains)
 
 
-def _build(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo, domains: Domains) -> Topology:
+def _build_topology(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo, domains: DomainCache) -> Topology:
     column = domains.table.label_column(constraint.key)
     ids_N = np.where(column.ids_N == column.values.find(""), 0, column.ids_N)  # a node without the label is in the domain ""
     return domains.build(constraint.key, ids_N, eligible_N(domains.table, constraint, keys, pod))

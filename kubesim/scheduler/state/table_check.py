@@ -1,4 +1,4 @@
-"""The reference for the node table: rebuild every row from its Node and its Pods, without arrays."""
+"""A consistency check of the scheduler's node table: rebuild each row (one node) from its Node and Pods without numpy, and compare."""
 
 from typing import TYPE_CHECKING
 
@@ -16,13 +16,13 @@ def check_rows(table: "NodeTable") -> None:
     assert table.node_count == sum(node is not None for node in table.nodes) == int(table.alive_N.sum())
     ports: dict[int, dict[PortKey, int]] = {}
     for row in range(table.row_count):
-        plain = plain_row(table.nodes[row], list(table.pods[row].values()))
-        assert plain == _stored_row(table, row), (table.names[row], plain, _stored_row(table, row))
+        expected = expected_row(table.nodes[row], list(table.pods[row].values()))
+        assert expected == _stored_row(table, row), (table.names[row], expected, _stored_row(table, row))
         for info in table.pods[row].values():
             assert info.row == row and table.row_of[table.names[row] or ""] == row, info
             for port in info.facts.host_ports:
                 ports.setdefault(row, {})[port] = ports.get(row, {}).get(port, 0) + 1
-    assert ports == table.ports.plain(table.row_count), ports
+    assert ports == table.ports.as_dict(table.row_count), ports
     table.images.check()
     priorities = [info.facts.priority for pods in table.pods for info in pods.values()]
     assert table.priorities == {priority: priorities.count(priority) for priority in dict.fromkeys(priorities)}
@@ -44,8 +44,8 @@ def _stored_row(table: "NodeTable", row: int) -> Object:
     }
 
 
-def plain_row(node: Object | None, pods: list[PodInfo]) -> Object:
-    """What a row must hold, from the objects alone and without any array."""
+def expected_row(node: Object | None, pods: list[PodInfo]) -> Object:
+    """Return what a row must contain, computed from the objects alone."""
     source: Object = node or {"metadata": {}}
     spec = source.get("spec") or {}
     allocatable = amounts_of((source.get("status") or {}).get("allocatable"))

@@ -1,7 +1,7 @@
-"""Pods that a Permit plugin holds between Reserve and Bind. They keep their node meanwhile.
+"""The Pods that wait at the Permit extension point, between Reserve and Bind. They stay assumed on their node meanwhile.
 
-A Pod is bound once every plugin that holds it has called ``allow``, and fails when one calls ``reject``. The binding cycle, or a user of
-the engine, sets ``on_settled`` to learn of either.
+A Pod is bound once every plugin that returned ``Wait`` for it has called ``allow``, and fails when one calls ``reject``. The binding cycle,
+or a user of the engine, sets the callback ``on_settled`` to be notified of either outcome.
 
 Upstream: pkg/scheduler/framework/runtime/waiting_pods_map.go.
 """
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class WaitingPod:
-    """An assumed Pod. ``plugins`` maps the name of each plugin that holds it to the time when the wait expires."""
+    """An assumed Pod, with its ``row`` in the node table. ``plugins`` maps each plugin that it waits for to that wait's deadline (ns)."""
 
     __slots__ = ("info", "plugins", "refusal", "row")
 
@@ -22,7 +22,7 @@ class WaitingPod:
         self.info = info
         self.row = row
         self.plugins = dict(plugins)
-        self.refusal: tuple[str, str] | None = None  # (plugin, why)
+        self.refusal: tuple[str, str] | None = None  # (plugin name, message), once it is rejected
 
     @property
     def deadline_ns(self) -> int:
@@ -53,7 +53,7 @@ class WaitingPods:
         return self._pods.get(uid)
 
     def add(self, pod: WaitingPod) -> None:
-        """Hold a Pod back."""
+        """Register a waiting Pod."""
         self._pods[pod.info.uid] = pod
 
     def remove(self, uid: str) -> WaitingPod | None:
@@ -69,7 +69,7 @@ class WaitingPods:
         self._pods = {pod.info.uid: pod for pod in snapshot}
 
     def allow(self, uid: str, plugin: str) -> None:
-        """Release one plugin's hold on a Pod. Does nothing if that plugin does not hold it."""
+        """Record that a plugin allows a Pod. Does nothing if the Pod does not wait for that plugin."""
         pod = self._pods.get(uid)
         if pod is not None and pod.plugins.pop(plugin, None) is not None and not pod.plugins:
             del self._pods[uid]

@@ -12,26 +12,26 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from kubesim.scheduler.plugins.devices.capacity import Amounts, consumed, fits, is_shared, share_id, shares_in_use, texts
+from kubesim.scheduler.plugins.devices.capacity import Amounts, as_quantities, consumed, fits, is_shared, share_id, shares_in_use
 from kubesim.scheduler.plugins.devices.counters import Counters
 from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, NodeFailure, Pool, attribute, is_tolerated, selected
 from kubesim.types import Object
 
 RESULTS_MAX = 32  # devices per claim
-TRIES_MAX = 100_000  # devices tried on one node; stands for upstream's filterTimeout
+TRIES_MAX = 100_000  # the most devices that are tried on one node; this replaces upstream's filterTimeout
 ALL = "All"
 
 
 @dataclass(slots=True)
-class Wanted:
+class DeviceRequest:
     """A device request or sub-request. For the allocation mode ``All`` it also holds the matching devices."""
 
     name: str  # "request", or "request/sub-request"
-    base: str  # the request's own
-    body: Mapping[str, Any]
+    parent_name: str  # the name of the top-level request
+    body: Mapping[str, Any]  # the request's ``exactly``, or the entry of ``firstAvailable``
     device_class: Object
     count: int
-    every: list[Device] = field(default_factory=list)
+    matching_devices: list[Device] = field(default_factory=list)
 
     @property
     def has_admin_access(self) -> bool:
@@ -45,12 +45,12 @@ class Wanted:
 
 
 @dataclass(slots=True)
-class Chosen:
+class Assignment:
     """One device for one request."""
 
-    wanted: Wanted
+    device_request: DeviceRequest
     device: Device
-    share: Amounts | None = None  # of a device that is shared
+    share: Amounts | None = None  # the capacity that it consumes, if the device is shared
 
 
 class InUse(NamedTuple):
@@ -71,58 +71,59 @@ class Constraint:
             raise DeviceError(f"claim {owner}, constraint #{index}: empty constraint (unsupported constraint type?)")
         self.values: list[Mapping[str, Any]] = []
 
-    def concerns(self, wanted: Wanted) -> bool:
+    def concerns(self, device_request: DeviceRequest) -> bool:
         """Whether the constraint is about the request."""
-        return not self.requests or wanted.base in self.requests or wanted.name in self.requests
+        return not self.requests or device_request.parent_name in self.requests or device_request.name in self.requests
 
-    def add(self, wanted: Wanted, device: Device) -> bool:
+    def add(self, device_request: DeviceRequest, device: Device) -> bool:
         """Add a device; return False if it violates the constraint."""
-        if not self.concerns(wanted):
+        if not self.concerns(device_request):
             return True
         value = attribute(device, self.name)
+        # matchAttribute needs the value of the earlier devices, if there are any. distinctAttribute needs a new value.
         if value is None or (value in self.values) != (self.is_match and bool(self.values)):
             return False
         self.values.append(value)
         return True
 
-    def remove(self, wanted: Wanted) -> None:
+    def remove(self, device_request: DeviceRequest) -> None:
         """Undo the last ``add``."""
-        if self.concerns(wanted):
+        if self.concerns(device_request):
             self.values.pop()
 
 
 class Allocator:
-    """Allocates claims on one node. ``in_use``: the devices that claims have; ``classes`` by name."""
+    """Allocates claims on one node. ``in_use`` are the devices that other claims hold, and ``classes`` the DeviceClasses by name."""
 
     def __init__(self, pools: Sequence[Pool], in_use: InUse, classes: Mapping[str, Object], node_name: str = "") -> None:
         self._pools = pools
         self._candidates = [device for pool in pools if pool.is_complete and pool.is_valid for device in pool.devices]
         self._in_use = dict.fromkeys(in_use.whole)
-        self._shares = {device: list(taken) for device, taken in in_use.shares.items()}  # with those of this Pod
+        self._shares = {device: list(taken) for device, taken in in_use.shares.items()}  # includes the shares that this search takes
         self._counters = Counters(pools, {*in_use.whole, *in_use.shares})
-        self._traits: dict[str, Hashable] = {}
+        self._traits_by_device: dict[str, Hashable] = {}
         self._try_count = 0
         self._classes = classes
         self._node_name = node_name
-        self._taken: dict[str, list[int]] = {}  # device -> the claims of this Pod that take it now
+        self._taken_by_claims: dict[str, list[int]] = {}  # device -> the claims of this Pod that take it now
         self._claims: list[Object] = []
-        self._wanted: list[list[list[Wanted]]] = []  # by claim and request: the alternatives
+        self._requests: list[list[list[DeviceRequest]]] = []  # by claim and request: the alternatives
         self._constraints: list[list[Constraint]] = []
-        self._chosen: list[list[Chosen]] = []
+        self._chosen: list[list[Assignment]] = []
 
     def allocate(self, claims: Sequence[Object]) -> list[Object] | None:
-        """An allocation per claim, None when there is no solution.
+        """Return an AllocationResult for each claim, or None if there is no solution.
 
-        Raises NodeFailure when this node cannot be judged, and DeviceError for what cannot be right on any node.
+        Raises NodeFailure if the search fails on this node only, and DeviceError for a problem that would occur on any node.
         """
         self._claims = list(claims)
-        self._wanted = [self._read(index, claim) for index, claim in enumerate(claims)]
+        self._requests = [self._parse_claim(index, claim) for index, claim in enumerate(claims)]
         self._constraints = [
-            [Constraint(body, _key(claim), index) for index, body in enumerate(_devices(claim).get("constraints") or ())]
+            [Constraint(body, _claim_key(claim), index) for index, body in enumerate(_device_spec(claim).get("constraints") or ())]
             for claim in claims
         ]
         self._chosen = [[] for _ in claims]
-        if not self._next_request(0, 0):
+        if not self._allocate_from_request(0, 0):
             if any(pool.is_complete and not pool.is_valid for pool in self._pools):
                 raise NodeFailure("invalid resource pools were encountered")
             return None
@@ -130,22 +131,23 @@ class Allocator:
 
     # ---- reading -------------------------------------------------------------------------------------------------------------
 
-    def _read(self, claim_index: int, claim: Object) -> list[list[Wanted]]:
+    def _parse_claim(self, claim_index: int, claim: Object) -> list[list[DeviceRequest]]:
         found = []
-        for request in _devices(claim).get("requests") or ():
-            subs = request.get("firstAvailable")
-            bodies = (
-                [(f"{request['name']}/{sub['name']}", sub) for sub in subs] if subs else [(request["name"], request.get("exactly") or {})]
-            )
-            found.append([self._wanted_of(claim_index, claim, name, request["name"], body) for name, body in bodies])
-        smallest = sum(min(wanted.count for wanted in ways) for ways in found)
+        for request in _device_spec(claim).get("requests") or ():
+            sub_requests = request.get("firstAvailable")
+            if sub_requests:
+                bodies = [(f"{request['name']}/{sub['name']}", sub) for sub in sub_requests]
+            else:
+                bodies = [(request["name"], request.get("exactly") or {})]
+            found.append([self._parse_request(claim_index, claim, name, request["name"], body) for name, body in bodies])
+        smallest = sum(min(device_request.count for device_request in alternatives) for alternatives in found)
         if smallest > RESULTS_MAX:
             text = f"number of requested devices {smallest} exceeds the claim limit of {RESULTS_MAX}"
-            raise DeviceError(f"claim {_key(claim)}: {text}")
+            raise DeviceError(f"claim {_claim_key(claim)}: {text}")
         return found
 
-    def _wanted_of(self, claim_index: int, claim: Object, name: str, base: str, body: Mapping[str, Any]) -> Wanted:
-        where = f"claim {_key(claim)}, request {name.rpartition('/')[2]}"
+    def _parse_request(self, claim_index: int, claim: Object, name: str, parent_name: str, body: Mapping[str, Any]) -> DeviceRequest:
+        where = f"claim {_claim_key(claim)}, request {name.rpartition('/')[2]}"
         class_name = body.get("deviceClassName")
         if not class_name:
             raise DeviceError(f"{where}: missing device class name (unsupported request type?)")
@@ -153,128 +155,133 @@ class Allocator:
         if device_class is None:
             text = f'deviceclass.resource.k8s.io "{class_name}" not found'
             raise DeviceError(f"{where}: could not retrieve device class {class_name}: {text}")
-        wanted = Wanted(name, base, body, device_class, 1 if body.get("count") is None else body["count"])
-        if wanted.takes_all:
+        device_request = DeviceRequest(name, parent_name, body, device_class, 1 if body.get("count") is None else body["count"])
+        if device_request.takes_all:
             for pool in self._pools:
                 if not pool.is_complete:
                     raise DeviceError(f"{where}: asks for all devices, but resource pool {pool.id} is currently being updated")
                 if not pool.is_valid:
                     raise DeviceError(f"{where}: asks for all devices, but resource pool {pool.id} is currently invalid")
-                matching = (device for device in pool.devices if self._is_selectable(claim_index, wanted, device))
-                wanted.every += [device for device in matching if self._has_capacity(wanted, device)]
-            wanted.count = len(wanted.every)
-        return wanted
+                matching = (device for device in pool.devices if self._is_selectable(claim_index, device_request, device))
+                device_request.matching_devices += [device for device in matching if self._has_capacity(device_request, device)]
+            device_request.count = len(device_request.matching_devices)
+        return device_request
 
-    def _is_selectable(self, claim_index: int, wanted: Wanted, device: Device) -> bool:
-        spec, name = wanted.device_class.get("spec") or {}, wanted.device_class["metadata"]["name"]
+    def _is_selectable(self, claim_index: int, device_request: DeviceRequest, device: Device) -> bool:
+        spec, name = device_request.device_class.get("spec") or {}, device_request.device_class["metadata"]["name"]
         if not selected(device, None, spec.get("selectors") or (), f"class {name}"):
             return False
-        return selected(device, None, wanted.body.get("selectors") or (), f"claim {_key(self._claims[claim_index])}")
+        return selected(device, None, device_request.body.get("selectors") or (), f"claim {_claim_key(self._claims[claim_index])}")
 
-    def _has_capacity(self, wanted: Wanted, device: Device) -> bool:
-        share = consumed(device, wanted.body)
-        is_share = is_shared(device) and not wanted.has_admin_access
+    def _has_capacity(self, device_request: DeviceRequest, device: Device) -> bool:
+        share = consumed(device, device_request.body)
+        is_share = is_shared(device) and not device_request.has_admin_access
         return share is not None and (not is_share or fits(device, share, self._shares.get(device.id) or ()))
 
     # ---- searching -----------------------------------------------------------------------------------------------------------
 
-    def _next_request(self, claim_index: int, request_index: int) -> bool:
+    def _allocate_from_request(self, claim_index: int, request_index: int) -> bool:
+        """Allocate this request and all later ones. Return whether a solution was found."""
         if claim_index == len(self._claims):
             return True
-        if request_index == len(self._wanted[claim_index]):
-            return self._next_request(claim_index + 1, 0)
-        return any(self._next_device(claim_index, request_index, wanted, 0, 0) for wanted in self._wanted[claim_index][request_index])
+        if request_index == len(self._requests[claim_index]):
+            return self._allocate_from_request(claim_index + 1, 0)
+        alternatives = self._requests[claim_index][request_index]
+        return any(self._allocate_from_device(claim_index, request_index, each, 0, 0) for each in alternatives)
 
-    def _next_device(self, claim_index: int, request_index: int, wanted: Wanted, number: int, start: int) -> bool:
-        """Choose a request's device of this number, and all later ones. Devices before ``start`` were tried for the previous number."""
-        if wanted.takes_all and not wanted.every:
+    def _allocate_from_device(self, claim_index: int, request_index: int, request: DeviceRequest, number: int, start: int) -> bool:
+        """Choose the device with index ``number`` for a request, then all remaining devices. Return whether a solution was found.
+
+        The candidates before ``start`` are skipped, because they were tried for the request's previous device.
+        """
+        if request.takes_all and not request.matching_devices:
             return False
-        if number >= wanted.count:
-            return self._next_request(claim_index, request_index + 1)
-        if len(self._chosen[claim_index]) + wanted.count - number > RESULTS_MAX:
+        if number >= request.count:
+            return self._allocate_from_request(claim_index, request_index + 1)
+        if len(self._chosen[claim_index]) + request.count - number > RESULTS_MAX:
             return False
-        if wanted.takes_all:
-            return self._try(claim_index, request_index, wanted, number, 0, wanted.every[number])
+        if request.takes_all:
+            return self._try_device(claim_index, request_index, request, number, 0, request.matching_devices[number])
         failed: set[Hashable] = set()
         for at, device in enumerate(self._candidates[start:], start):
-            if not self._is_free(claim_index, wanted, device) or not self._is_selectable(claim_index, wanted, device):
+            if not self._is_free(claim_index, request, device) or not self._is_selectable(claim_index, request, device):
                 continue
             if failed and self._signature(device) in failed:
                 continue
-            if self._try(claim_index, request_index, wanted, number, at + 1, device):
+            if self._try_device(claim_index, request_index, request, number, at + 1, device):
                 return True
             failed.add(self._signature(device))
         return False
 
     def _signature(self, device: Device) -> Hashable:
-        """Equal for two devices if swapping them turns each solution into a solution."""
+        """Return a key that is equal for interchangeable devices: swapping two of them turns any solution into another solution."""
         name = device.id
-        if name not in self._traits:
-            self._traits[name] = self._traits_of(device)
-        return self._traits[name], name in self._in_use, *self._taken.get(name, ())
+        if name not in self._traits_by_device:
+            self._traits_by_device[name] = self._traits_of(device)
+        return self._traits_by_device[name], name in self._in_use, *self._taken_by_claims.get(name, ())
 
     def _traits_of(self, device: Device) -> Hashable:
         if is_shared(device) or device.obj.get("consumesCounters"):
             return device.id
         try:
             serves = tuple(
-                (self._is_selectable(index, wanted, device), self._has_capacity(wanted, device), _is_tolerated(wanted, device))
-                for index, requests in enumerate(self._wanted)
-                for ways in requests
-                for wanted in ways
+                (self._is_selectable(index, request, device), self._has_capacity(request, device), _is_tolerated(request, device))
+                for index, requests in enumerate(self._requests)
+                for alternatives in requests
+                for request in alternatives
             )
         except DeviceError:  # an error counts only if the search gets that far
             return device.id
         return serves, repr([attribute(device, each.name) for constraints in self._constraints for each in constraints])
 
-    def _is_free(self, claim_index: int, wanted: Wanted, device: Device) -> bool:
-        taken = self._taken.get(device.id) or ()
-        if is_shared(device) and not wanted.has_admin_access:
+    def _is_free(self, claim_index: int, device_request: DeviceRequest, device: Device) -> bool:
+        taken = self._taken_by_claims.get(device.id) or ()
+        if is_shared(device) and not device_request.has_admin_access:
             return True
-        return claim_index not in taken if wanted.has_admin_access else device.id not in self._in_use and not taken
+        return claim_index not in taken if device_request.has_admin_access else device.id not in self._in_use and not taken
 
-    def _try(self, claim_index: int, request_index: int, wanted: Wanted, number: int, start: int, device: Device) -> bool:
+    def _try_device(self, claim_index: int, request_index: int, request: DeviceRequest, number: int, start: int, device: Device) -> bool:
         """Take a device and continue the search; release it if no solution follows."""
         self._try_count += 1
         if self._try_count > TRIES_MAX:
             raise NodeFailure("timed out trying to allocate devices")
-        if not self._is_free(claim_index, wanted, device) or not _is_tolerated(wanted, device):
+        if not self._is_free(claim_index, request, device) or not _is_tolerated(request, device):
             return False
-        share = consumed(device, wanted.body)
-        takes_counters = bool(device.obj.get("consumesCounters")) and not self._shares.get(device.id)  # once for all shares
-        if share is None or (takes_counters and not self._counters.suffice(device)):
+        share = consumed(device, request.body)
+        takes_counters = bool(device.obj.get("consumesCounters")) and not self._shares.get(device.id)  # only the first share does
+        if share is None or (takes_counters and not self._counters.have_enough_for(device)):
             return False
-        is_share = is_shared(device) and not wanted.has_admin_access
+        is_share = is_shared(device) and not request.has_admin_access
         if is_share and not fits(device, share, self._shares.get(device.id) or ()):
             return False
-        if not self._constrain(claim_index, wanted, device):
+        if not self._add_to_constraints(claim_index, request, device):
             return False
-        self._taken.setdefault(device.id, []).append(claim_index)
-        self._chosen[claim_index].append(Chosen(wanted, device, share if is_share else None))
+        self._taken_by_claims.setdefault(device.id, []).append(claim_index)
+        self._chosen[claim_index].append(Assignment(request, device, share if is_share else None))
         self._counters.take(device)
         if is_share:
             self._shares.setdefault(device.id, []).append(share)
-        if self._next_device(claim_index, request_index, wanted, number + 1, start):
+        if self._allocate_from_device(claim_index, request_index, request, number + 1, start):
             return True
         self._chosen[claim_index].pop()
-        self._taken[device.id].pop()
+        self._taken_by_claims[device.id].pop()
         self._counters.give_back(device)
         if is_share:
             self._shares[device.id].pop()
         for constraint in self._constraints[claim_index]:
-            constraint.remove(wanted)
+            constraint.remove(request)
         return False
 
-    def _constrain(self, claim_index: int, wanted: Wanted, device: Device) -> bool:
+    def _add_to_constraints(self, claim_index: int, request: DeviceRequest, device: Device) -> bool:
         """Add a device to all constraints of a claim, or to none."""
         constraints = self._constraints[claim_index]
         for index, constraint in enumerate(constraints):
-            if not constraint.add(wanted, device):
+            if not constraint.add(request, device):
                 for added in constraints[:index]:
-                    added.remove(wanted)
-                if wanted.takes_all:
+                    added.remove(request)
+                if request.takes_all:
                     text = f"cannot add device {device.id} because a claim constraint would not be satisfied"
-                    raise DeviceError(f"claim {_key(self._claims[claim_index])}, request {wanted.name.rpartition('/')[2]}: {text}")
+                    raise DeviceError(f"claim {_claim_key(self._claims[claim_index])}, request {request.name.rpartition('/')[2]}: {text}")
                 return False
         return True
 
@@ -285,15 +292,15 @@ class Allocator:
         claim, chosen = self._claims[claim_index], self._chosen[claim_index]
         results = []
         for each in chosen:
-            device, body = each.device, each.wanted.body
-            result: Object = {"request": each.wanted.name, "driver": device.driver, "pool": device.pool, "device": device.name}
-            if each.wanted.has_admin_access:
+            device, body = each.device, each.device_request.body
+            result: Object = {"request": each.device_request.name, "driver": device.driver, "pool": device.pool, "device": device.name}
+            if each.device_request.has_admin_access:
                 result["adminAccess"] = True
             if body.get("tolerations"):
                 result["tolerations"] = body["tolerations"]
             if each.share is not None:
-                result["shareID"] = share_id(claim, each.wanted.name, device)
-                result["consumedCapacity"] = texts(device, each.share)
+                result["shareID"] = share_id(claim, each.device_request.name, device)
+                result["consumedCapacity"] = as_quantities(device, each.share)
             results.append(result)
         devices: Object = {"results": results}
         config = self._config(claim, chosen)
@@ -305,32 +312,35 @@ class Allocator:
             allocation["nodeSelector"] = selector
         return allocation
 
-    def _config(self, claim: Object, chosen: Sequence[Chosen]) -> list[Object]:
-        """Each class's configuration once, for all its requests; then the claim's own. No requests: all of them."""
+    def _config(self, claim: Object, chosen: Sequence[Assignment]) -> list[Object]:
+        """Return the allocation's ``config``: that of each DeviceClass once, followed by the claim's own.
+
+        An entry that applies to all requests omits ``requests``.
+        """
         found: list[Object] = []
-        requests = _devices(claim).get("requests") or ()
+        requests = _device_spec(claim).get("requests") or ()
         names: dict[str, list[str]] = {}
         classes: dict[str, Object] = {}
-        for wanted in {each.wanted.name: each.wanted for each in chosen}.values():
-            name = wanted.device_class["metadata"]["name"]
-            classes[name] = wanted.device_class
-            names.setdefault(name, []).append(wanted.name)
+        for device_request in {each.device_request.name: each.device_request for each in chosen}.values():
+            name = device_request.device_class["metadata"]["name"]
+            classes[name] = device_request.device_class
+            names.setdefault(name, []).append(device_request.name)
         for name, device_class in classes.items():
             for config in (device_class.get("spec") or {}).get("config") or ():
                 found.append({"source": "FromClass", "requests": names[name], **config})
         used = [name for found_names in names.values() for name in found_names]
         bases = [name.partition("/")[0] for name in used]
-        for config in _devices(claim).get("config") or ():
-            wanted_for = config.get("requests") or ()
-            if not wanted_for or any(name in wanted_for for name in (*used, *bases)):
+        for config in _device_spec(claim).get("config") or ():
+            config_requests = config.get("requests") or ()
+            if not config_requests or any(name in config_requests for name in (*used, *bases)):
                 found.append({"source": "FromClaim", **config})
         for config in found:
             if len(config.get("requests") or ()) == len(requests):
                 config.pop("requests", None)
         return found
 
-    def _node_selector(self, chosen: Sequence[Chosen]) -> Object | None:
-        """Where the devices can be used: one node if any is local to it, else all terms of their selectors together."""
+    def _node_selector(self, chosen: Sequence[Assignment]) -> Object | None:
+        """Return the node selector of an allocation: one node if any device is local to it, else the devices' combined requirements."""
         expressions: list[Any] = []
         fields: list[Any] = []
         for each in chosen:
@@ -346,7 +356,7 @@ class Allocator:
 
 
 def devices_in_use(claims: Iterable[Object]) -> InUse:
-    """The devices that allocated claims have."""
+    """Return the devices that these claims have been allocated."""
     known = list(claims)
     found = []
     for claim in known:
@@ -357,13 +367,13 @@ def devices_in_use(claims: Iterable[Object]) -> InUse:
     return InUse(found, shares_in_use(known))
 
 
-def _devices(claim: Object) -> Mapping[str, Any]:
+def _device_spec(claim: Object) -> Mapping[str, Any]:
     return (claim.get("spec") or {}).get("devices") or {}
 
 
-def _key(claim: Object) -> str:
+def _claim_key(claim: Object) -> str:
     return f"{claim['metadata'].get('namespace') or 'default'}/{claim['metadata']['name']}"
 
 
-def _is_tolerated(wanted: Wanted, device: Device) -> bool:
-    return is_tolerated(device, wanted.body.get("tolerations") or ())
+def _is_tolerated(device_request: DeviceRequest, device: Device) -> bool:
+    return is_tolerated(device, device_request.body.get("tolerations") or ())

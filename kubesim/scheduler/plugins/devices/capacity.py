@@ -22,10 +22,10 @@ def is_shared(device: Device) -> bool:
     return bool(device.obj.get("allowMultipleAllocations"))
 
 
-def consumed(device: Device, body: ReadOnlyObject) -> Amounts | None:
-    """What a request takes of each capacity of a device; None when the device does not have, or does not allow, what it asks for."""
+def consumed(device: Device, request: ReadOnlyObject) -> Amounts | None:
+    """Return how much of each capacity a request consumes, or None if the device lacks or does not allow what it requests."""
     capacities = device.obj.get("capacity") or {}
-    wanted = (body.get("capacity") or {}).get("requests") or {}
+    wanted = (request.get("capacity") or {}).get("requests") or {}
     if any(name not in capacities for name in wanted):
         return None
     found: Amounts = {}
@@ -39,7 +39,7 @@ def consumed(device: Device, body: ReadOnlyObject) -> Amounts | None:
 
 
 def fits(device: Device, amounts: Amounts, taken: Iterable[Amounts]) -> bool:
-    """Return whether a device has these amounts left."""
+    """Return whether a device has these amounts left, after subtracting the shares that are already ``taken``."""
     left = {name: _nanos(capacity["value"]) - amounts[name] for name, capacity in (device.obj.get("capacity") or {}).items()}
     for other in taken:
         for name, amount in other.items():
@@ -48,7 +48,7 @@ def fits(device: Device, amounts: Amounts, taken: Iterable[Amounts]) -> bool:
 
 
 def shares_in_use(claims: Iterable[ReadOnlyObject]) -> dict[str, list[Amounts]]:
-    """Device -> what the claims that share it take."""
+    """Return, by device id, the amounts that each claim sharing the device consumes."""
     found: dict[str, list[Amounts]] = {}
     for claim in claims:
         allocation = (claim.get("status") or {}).get("allocation") or {}
@@ -59,14 +59,16 @@ def shares_in_use(claims: Iterable[ReadOnlyObject]) -> dict[str, list[Amounts]]:
     return found
 
 
-def texts(device: Device, amounts: Amounts) -> dict[str, str]:
+def as_quantities(device: Device, amounts: Amounts) -> dict[str, str]:
     """Format amounts as quantities, in the format of the device's capacities."""
     capacities = device.obj.get("capacity") or {}
     return {name: quantity.format_quantity(amount, _parse(capacities[name]["value"]).format) for name, amount in amounts.items()}
 
 
 def share_id(claim: ReadOnlyObject, request: str, device: Device) -> str:
-    """Return the uid of one share. Upstream's is random; this one is derived, so it does not depend on the order in which nodes are tried.
+    """Return the uid of one share.
+
+    Upstream's is random. This one is a hash, so it does not depend on the order in which nodes are tried.
     """
     text = hashlib.sha256(f"{claim['metadata'].get('uid')}/{request}/{device.id}".encode()).hexdigest()
     return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-8{text[17:20]}-{text[20:32]}"
@@ -81,23 +83,27 @@ def _nanos(value: Any) -> int:
 
 
 def _rounded(amount: int, policy: ReadOnlyObject) -> int:
-    """min + step * ceil((amount - min) / step), at least min; or the smallest valid value that is enough."""
-    span = policy.get("validRange")
-    if span:
-        least = _nanos(span["min"])
-        if amount <= least or not span.get("step"):
-            return max(amount, least)
-        step = _nanos(span["step"])
-        return least + step * -((least - amount) // step)
+    """Round an amount up as the request policy demands.
+
+    With ``validRange``, that is ``min + step * ceil((amount - min) / step)``, and at least ``min``. With ``validValues``, it is the
+    smallest value that is large enough.
+    """
+    valid_range = policy.get("validRange")
+    if valid_range:
+        minimum = _nanos(valid_range["min"])
+        if amount <= minimum or not valid_range.get("step"):
+            return max(amount, minimum)
+        step = _nanos(valid_range["step"])
+        return minimum + step * -((minimum - amount) // step)
     return min((value for value in map(_nanos, policy.get("validValues") or ()) if value >= amount), default=amount)
 
 
 def _is_allowed(amount: int, policy: ReadOnlyObject) -> bool:
     """Whether a rounded amount keeps to the policy."""
-    span, values = policy.get("validRange"), policy.get("validValues")
+    valid_range, values = policy.get("validRange"), policy.get("validValues")
     if policy.get("default") is not None and amount == _nanos(policy["default"]):
         return True
-    if span:
-        most, step = span.get("max"), span.get("step")
-        return not (most and amount > _nanos(most)) and not (step and (amount - _nanos(span["min"])) % _nanos(step))
+    if valid_range:
+        maximum, step = valid_range.get("max"), valid_range.get("step")
+        return not (maximum and amount > _nanos(maximum)) and not (step and (amount - _nanos(valid_range["min"])) % _nanos(step))
     return not values or amount in map(_nanos, values)

@@ -1,4 +1,7 @@
-"""Partitionable devices: what is left of the counters that the devices of a pool share. Amounts are thousandths."""
+"""Partitionable devices in dynamic resource allocation: track what remains of the ``sharedCounters`` that a pool's devices consume.
+
+Amounts are in thousandths.
+"""
 
 from collections.abc import Container, Mapping, Sequence
 from typing import Any
@@ -15,14 +18,14 @@ class Counters:
     def __init__(self, pools: Sequence[Pool], in_use: Container[str]) -> None:
         self._pools = {pool.id: pool for pool in pools}
         self._in_use = in_use
-        self._left: dict[str, Amounts] = {}  # by pool
-        self._needs: dict[str, Amounts] = {}  # by device
+        self._remaining_by_pool: dict[str, Amounts] = {}  # by pool
+        self._consumption: dict[str, Amounts] = {}  # by device
         self._take_counts: dict[str, int] = {}
 
-    def suffice(self, device: Device) -> bool:
-        """Whether what a device consumes is left."""
-        left = self._left_of(device)
-        return all(left[key] >= amount for key, amount in self._needs_of(device).items())
+    def have_enough_for(self, device: Device) -> bool:
+        """Return whether enough of each counter remains for this device."""
+        remaining = self._remaining_for(device)
+        return all(remaining[key] >= amount for key, amount in self._consumption_of(device).items())
 
     def take(self, device: Device) -> None:
         """Count a device that a request has chosen."""
@@ -32,29 +35,30 @@ class Counters:
         """Undo ``take``."""
         self._change(device, -1)
 
-    def _change(self, device: Device, step: int) -> None:
+    def _change(self, device: Device, sign: int) -> None:
         if not device.obj.get("consumesCounters") or device.id in self._in_use:
             return
         before = self._take_counts.get(device.id, 0)
-        self._take_counts[device.id] = before + step
-        if 0 in (before, before + step):
-            left = self._left_of(device)
-            for key, amount in self._needs_of(device).items():
-                left[key] -= step * amount
+        self._take_counts[device.id] = before + sign
+        if 0 in (before, before + sign):  # the first request takes the device, or the last one releases it
+            remaining = self._remaining_for(device)
+            for key, amount in self._consumption_of(device).items():
+                remaining[key] -= sign * amount
 
-    def _needs_of(self, device: Device) -> Amounts:
-        if device.id not in self._needs:
-            self._needs[device.id] = _amounts(device.obj.get("consumesCounters"), "counterSet")
-        return self._needs[device.id]
+    def _consumption_of(self, device: Device) -> Amounts:
+        if device.id not in self._consumption:
+            self._consumption[device.id] = _amounts(device.obj.get("consumesCounters"), "counterSet")
+        return self._consumption[device.id]
 
-    def _left_of(self, device: Device) -> Amounts:
+    def _remaining_for(self, device: Device) -> Amounts:
         pool = self._pools[f"{device.driver}/{device.pool}"]
-        if pool.id not in self._left:
-            left = self._left[pool.id] = _amounts([each for spec in pool.slices for each in spec.get("sharedCounters") or ()], "name")
+        if pool.id not in self._remaining_by_pool:
+            counter_sets = [each for spec in pool.slices for each in spec.get("sharedCounters") or ()]
+            remaining = self._remaining_by_pool[pool.id] = _amounts(counter_sets, "name")
             for obj in (obj for spec in pool.slices for obj in spec.get("devices") or () if f"{pool.id}/{obj['name']}" in self._in_use):
                 for key, amount in _amounts(obj.get("consumesCounters"), "counterSet").items():
-                    left[key] -= amount
-        return self._left[pool.id]
+                    remaining[key] -= amount
+        return self._remaining_by_pool[pool.id]
 
 
 def _amounts(sets: Sequence[Mapping[str, Any]] | None, name_field: str) -> Amounts:

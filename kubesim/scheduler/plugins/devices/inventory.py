@@ -1,9 +1,9 @@
-"""Which nodes can allocate a set of claims, cached per node and updated when a pool's slices or allocations change.
+"""Which nodes can allocate a set of ResourceClaims, cached per node and updated when a pool's slices or allocations change.
 
-Claims with equal specs share one ``Verdicts``. An allocation changes one pool, and so usually one node, which makes a Pod cost one
-search instead of one per node.
+Claims with equal specs share one cache entry. An allocation changes one pool, and so usually one node. Scheduling a Pod therefore costs one
+device search, instead of one per node.
 
-Dimension key: N rows of the node table.
+A row is a node's index in the node table, and ``_N`` arrays have one entry per row.
 """
 
 from collections.abc import Hashable, Iterator, Sequence
@@ -22,17 +22,17 @@ from kubesim.scheduler.state.objects import DEVICE_RESOURCES, Objects, key_of
 from kubesim.types import Object
 
 SUB_REQUESTS_MAX = 8
-VERDICTS_MAX = 256
-NO_SOLUTION, FAILED = -1, -2  # in place of a score
-ANY_NODE = ""  # the node name of a slice that selects its nodes
+CACHE_ENTRIES_MAX = 256
+NO_SOLUTION, FAILED = -1, -2  # stored instead of a score: the claims do not fit, or the search raised an error
+ANY_NODE = ""  # the node name under which slices without ``spec.nodeName`` are indexed
 
 
 @dataclass(slots=True)
-class Verdicts:
-    """Per row the score of the claims' allocation, ``NO_SOLUTION`` or ``FAILED``; ``position`` is how much of the log it has seen."""
+class CachedScores:
+    """For each row, the ``preference`` of the claims' allocation, ``NO_SOLUTION`` or ``FAILED``."""
 
     scores_N: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
-    position: int = -1
+    position: int = -1  # how far the inventory's log of changed rows has been applied
 
 
 class DeviceInventory:
@@ -43,7 +43,7 @@ class DeviceInventory:
         self._holders: dict[str, dict[str, Object]] = {}  # pool -> the claims with devices of it, by key
         self._pools: dict[int, Sequence[Pool]] = {}  # by row
         self._equal_pools: dict[Hashable, Sequence[Pool]] = {}  # nodes that see the same devices share one list, and one search
-        self._verdicts: dict[str, Verdicts] = {}
+        self._scores_by_claims: dict[str, CachedScores] = {}
         self._log = ChangeLog()
         self._node_position = table.node_log.end
         for resource, observer in zip(DEVICE_RESOURCES, (self._class_changed, self._slice_changed, self._claim_changed)):
@@ -52,26 +52,26 @@ class DeviceInventory:
             self._claim_changed(None, claim)
 
     def scores(self, claims: Sequence[Object]) -> Any:
-        """Return the current verdict of every row, int64 (row_count,)."""
-        self._follow_nodes()
+        """Return each row's ``preference`` for these claims, or ``NO_SOLUTION`` or ``FAILED``: int64 (row_count,)."""
+        self._apply_node_changes()
         key = repr([(claim.get("spec") or {}).get("devices") for claim in claims])
-        if key not in self._verdicts:
-            make_room(self._verdicts, VERDICTS_MAX)
-        verdicts, count = self._verdicts.setdefault(key, Verdicts()), self._table.row_count
-        changed = self._log.since(verdicts.position)
-        known = 0 if changed is None else min(count, len(verdicts.scores_N))
-        verdicts.scores_N, verdicts.position = np.resize(verdicts.scores_N, count), self._log.end
-        found: dict[int, int] = {}
-        for row in (*(row for row in dict.fromkeys(changed or ()) if row < known), *range(known, count)):
+        if key not in self._scores_by_claims:
+            make_room(self._scores_by_claims, CACHE_ENTRIES_MAX)
+        cached, count = self._scores_by_claims.setdefault(key, CachedScores()), self._table.row_count
+        changed = self._log.since(cached.position)
+        valid_count = 0 if changed is None else min(count, len(cached.scores_N))
+        cached.scores_N, cached.position = np.resize(cached.scores_N, count), self._log.end
+        score_by_pools: dict[int, int] = {}
+        for row in (*(row for row in dict.fromkeys(changed or ()) if row < valid_count), *range(valid_count, count)):
             pools = self._pools_at(row)
-            if id(pools) not in found:
-                found[id(pools)] = self._score(claims, row)
-            verdicts.scores_N[row] = found[id(pools)]
-        return verdicts.scores_N
+            if id(pools) not in score_by_pools:
+                score_by_pools[id(pools)] = self._score(claims, row)
+            cached.scores_N[row] = score_by_pools[id(pools)]
+        return cached.scores_N
 
     def allocate(self, claims: Sequence[Object], row: int) -> list[Object] | None:
         """Return an allocation per claim on one node, or None. Raises DeviceError."""
-        self._follow_nodes()
+        self._apply_node_changes()
         pools = self._pools_at(row)
         holders = {key: claim for pool in pools for key, claim in self._holders.get(pool.id, {}).items()}
         return Allocator(pools, devices_in_use(holders.values()), classes_of(self._objects)).allocate(claims)
@@ -95,48 +95,48 @@ class DeviceInventory:
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 
-    def _follow_nodes(self) -> None:
+    def _apply_node_changes(self) -> None:
         log = self._table.node_log
         if self._node_position != log.end:
-            self._invalidate(log.since(self._node_position), has_other_devices=True)
+            self._invalidate(log.since(self._node_position), devices_changed=True)
             self._node_position = log.end
 
     def _class_changed(self, old: Object | None, new: Object | None) -> None:
-        self._verdicts.clear()
+        self._scores_by_claims.clear()
 
     def _slice_changed(self, old: Object | None, new: Object | None) -> None:
         self._equal_pools.clear()
         for each in filter(None, (old, new)):
-            self._invalidate(self._rows_of(_pool_of(each), _node_of(each)), has_other_devices=True)
+            self._invalidate(self._rows_of(_pool_of(each), _node_of(each)), devices_changed=True)
 
     def _claim_changed(self, old: Object | None, new: Object | None) -> None:
         if _results(old) == _results(new):
             return
         key = key_of("resourceclaims", new or old or {})
-        for pool in _pools_held(old):
+        for pool in _pools_used_by(old):
             self._holders[pool].pop(key, None)
             self._invalidate(self._rows_of(pool))
-        for pool in _pools_held(new):
+        for pool in _pools_used_by(new):
             self._holders.setdefault(pool, {})[key] = new or {}
             self._invalidate(self._rows_of(pool))
 
-    def _rows_of(self, pool: str, *also: str) -> list[int] | None:
+    def _rows_of(self, pool: str, *extra_node_names: str) -> list[int] | None:
         """The rows that may see a pool; None for all."""
-        names = [*also, *map(_node_of, self._objects.grouped("resourceslices", _pool_of).get(pool, {}).values())]
+        names = [*extra_node_names, *map(_node_of, self._objects.grouped("resourceslices", _pool_of).get(pool, {}).values())]
         return None if ANY_NODE in names else [row for row in map(self._table.find, names) if row >= 0]
 
-    def _invalidate(self, rows: list[int] | None, has_other_devices: bool = False) -> None:
+    def _invalidate(self, rows: list[int] | None, devices_changed: bool = False) -> None:
         if rows is None:
-            self._verdicts.clear()
+            self._scores_by_claims.clear()
         else:
             self._log.extend(rows)
-        if has_other_devices:
+        if devices_changed:
             for row in list(self._pools) if rows is None else rows:
                 self._pools.pop(row, None)
 
 
 def preference(claims: Sequence[Object], allocations: Sequence[Object]) -> int:
-    """Sum over the requests with ``firstAvailable``: 8 for the first sub-request, one less for each after it."""
+    """Return an allocation's score. Each ``firstAvailable`` request adds 8 if it got its first sub-request, 7 for the second, and so on."""
     total = 0
     for claim, allocation in zip(claims, allocations):
         used = dict.fromkeys(result["request"] for result in allocation["devices"]["results"])
@@ -165,5 +165,5 @@ def _results(claim: Object | None) -> Sequence[Object]:
     return (allocation.get("devices") or {}).get("results") or ()
 
 
-def _pools_held(claim: Object | None) -> Iterator[str]:
+def _pools_used_by(claim: Object | None) -> Iterator[str]:
     return iter(dict.fromkeys(f"{result['driver']}/{result['pool']}" for result in _results(claim)))

@@ -1,4 +1,4 @@
-"""Devices that drivers publish (ResourceSlices): pools as one node sees them, and what a selector (CEL) sees of a device.
+"""Read the devices that DRA drivers publish in ResourceSlices: the pools available to a node, CEL device selectors, and device taints.
 
 Upstream: k8s.io/dynamic-resource-allocation/{structured/internal/*/pools_*.go,cel/compile.go}.
 """
@@ -26,7 +26,7 @@ class NodeFailure(DeviceError):
 
 
 class Device(NamedTuple):
-    """One device; ``pool`` is "driver/pool", ``slice_`` the spec of its ResourceSlice, ``matches`` its selectors' results."""
+    """One device. ``obj`` is its entry in ``slice_``, the spec of its ResourceSlice. ``matches`` caches results by CEL expression."""
 
     driver: str
     pool: str
@@ -37,18 +37,18 @@ class Device(NamedTuple):
 
     @property
     def id(self) -> str:
-        """ "driver/pool/device": what an allocation names."""
+        """The device's full name, ``driver/pool/device``."""
         return f"{self.driver}/{self.pool}/{self.name}"
 
 
 class Pool(NamedTuple):
-    """What a node sees of a pool: its devices in order, the specs of all slices of its generation, and whether it may be used."""
+    """A pool as seen from one node: the devices that the node can use, in order, and the specs of all slices of the newest generation."""
 
     id: str
     devices: tuple[Device, ...]
     slices: tuple[Mapping[str, Any], ...]
-    is_complete: bool
-    is_valid: bool
+    is_complete: bool  # all ``resourceSliceCount`` slices exist
+    is_valid: bool  # its slices do not conflict
 
 
 def node_matches(selection: Mapping[str, Any], labels: Mapping[str, str], name: str) -> bool:
@@ -70,9 +70,9 @@ def pools_of(slices: Iterable[Object], labels: Mapping[str, str], name: str) -> 
     found = []
     for (driver, pool_name), specs in sorted(by_pool.items(), key=lambda item: item[0]):
         current = current_slices(specs)
-        here = [spec for spec in current if _is_for(spec, labels, name)]
-        devices = [Device(driver, pool_name, obj["name"], obj, spec, {}) for spec in here for obj in spec.get("devices") or ()]
-        devices = [device for device in devices if _is_device_for(device, labels, name)]
+        for_node = [spec for spec in current if _slice_serves_node(spec, labels, name)]
+        devices = [Device(driver, pool_name, obj["name"], obj, spec, {}) for spec in for_node for obj in spec.get("devices") or ()]
+        devices = [device for device in devices if _device_serves_node(device, labels, name)]
         if devices:
             is_complete = len(current) == (current[0]["pool"].get("resourceSliceCount") or 0)
             found.append(Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, not pool_mistake(current)))
@@ -101,18 +101,18 @@ def pool_mistake(specs: Sequence[Mapping[str, Any]]) -> str:
     return ""
 
 
-def _is_for(spec: Mapping[str, Any], labels: Mapping[str, str], name: str) -> bool:
+def _slice_serves_node(spec: Mapping[str, Any], labels: Mapping[str, str], name: str) -> bool:
     return bool(spec.get("perDeviceNodeSelection")) or node_matches(spec, labels, name)
 
 
-def _is_device_for(device: Device, labels: Mapping[str, str], name: str) -> bool:
+def _device_serves_node(device: Device, labels: Mapping[str, str], name: str) -> bool:
     return not device.slice_.get("perDeviceNodeSelection") or node_matches(device.obj, labels, name)
 
 
 # ---- selectors -------------------------------------------------------------------------------------------------------------------
 
 
-class Domains(dict[str, Any]):
+class _ByDomain(dict[str, Any]):
     """Attributes or capacities by domain; a domain without any is an empty map."""
 
     def __contains__(self, key: object) -> bool:
@@ -123,20 +123,20 @@ class Domains(dict[str, Any]):
 
 
 def attribute(device: Device, name: str) -> Mapping[str, Any] | None:
-    """An attribute by its full name; one without a domain belongs to the driver's."""
+    """Return a device's attribute by its fully qualified name, or None. An attribute without a domain is in the driver's domain."""
     attributes = device.obj.get("attributes") or {}
     if name in attributes:
         found: Mapping[str, Any] = attributes[name]
         return found
-    domain, _, own = name.partition("/")
-    return attributes.get(own) if own and domain == device.driver else None
+    domain, _, short_name = name.partition("/")
+    return attributes.get(short_name) if short_name and domain == device.driver else None
 
 
-def _by_domain(values: Mapping[str, Any], driver: str) -> Domains:
-    found = Domains()
+def _by_domain(values: Mapping[str, Any], driver: str) -> _ByDomain:
+    found = _ByDomain()
     for name, value in values.items():
-        domain, slash, own = name.rpartition("/")
-        found.setdefault(domain if slash else driver, {})[own] = value
+        domain, slash, short_name = name.rpartition("/")
+        found.setdefault(domain if slash else driver, {})[short_name] = value
     return found
 
 

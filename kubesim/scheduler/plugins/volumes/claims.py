@@ -63,7 +63,7 @@ def names_claim(pod: PodInfo, old: Any, new: Object) -> bool:
     return new["metadata"]["name"] in pod.facts.claims and uses_claim(pod, old, new)
 
 
-OWN_CLAIM_HINTS = (uses_claim, names_claim)  # the queue asks these about the users of a claim only
+OWN_CLAIM_HINTS = (uses_claim, names_claim)  # the queue calls these hints only for the Pods that use the changed claim
 
 
 def claim_keys(pod: PodInfo) -> list[str]:
@@ -110,7 +110,7 @@ def waits_for_consumer(objects: Objects, claim: Mapping[str, Any]) -> bool:
 
 
 def requested_bytes(claim: Mapping[str, Any]) -> int:
-    """What a claim asks for, 0 when it does not say."""
+    """Return a claim's storage request in bytes, or 0 if it has none."""
     return quantity.value(((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage") or "0")
 
 
@@ -133,7 +133,7 @@ def reach_of(volume: Mapping[str, Any]) -> Reach:
     return tuple(tuple(each for each in term if not each.is_field) for term in possible)
 
 
-def is_promised_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+def is_pre_bound_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
     """Whether a volume's ``claimRef`` names this claim."""
     reference = volume["spec"].get("claimRef")
     if not reference:
@@ -144,7 +144,7 @@ def is_promised_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
     return not reference.get("uid") or reference["uid"] == metadata.get("uid")
 
 
-def _offer_of(volume: Object) -> tuple[str, str, str]:
+def _volume_index_key(volume: Object) -> tuple[str, str, str]:
     """Return a volume's index key: its class, and the namespace and name in its ``claimRef``, if any."""
     reference = volume["spec"].get("claimRef") or {}
     return class_name_of(volume), reference.get("namespace") or "", reference.get("name") or ""
@@ -155,12 +155,12 @@ def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
 
     They are sorted by size, then in the order in which they were added. O(free volumes of its class).
     """
-    offers, class_name, metadata = objects.grouped("persistentvolumes", _offer_of), class_name_of(claim), claim["metadata"]
-    for volume in offers.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
-        if is_promised_to(volume, claim) and _holds(volume, claim):
+    by_key, class_name, metadata = objects.grouped("persistentvolumes", _volume_index_key), class_name_of(claim), claim["metadata"]
+    for volume in by_key.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
+        if is_pre_bound_to(volume, claim) and _meets_basic_requirements(volume, claim):
             return [volume]
-    free = offers.get((class_name, "", ""), {}).values()
-    matching = [volume for volume in free if _holds(volume, claim) and _suits(volume, claim)]
+    free = by_key.get((class_name, "", ""), {}).values()
+    matching = [volume for volume in free if _meets_basic_requirements(volume, claim) and _matches_free_volume_rules(volume, claim)]
     return sorted(matching, key=lambda volume: (_size_bytes(volume), objects.rank("persistentvolumes", volume)))
 
 
@@ -168,19 +168,21 @@ def _size_bytes(volume: Mapping[str, Any]) -> int:
     return quantity.value((volume["spec"].get("capacity") or {}).get("storage") or "0")
 
 
-def _holds(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+def _meets_basic_requirements(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
     """Return whether a volume meets the conditions that apply even to a pre-bound one."""
-    has, wants = volume["spec"], claim["spec"]
-    if _size_bytes(volume) < requested_bytes(claim) or _mode(has) != _mode(wants) or volume["metadata"].get("deletionTimestamp"):
+    volume_spec, claim_spec = volume["spec"], claim["spec"]
+    if _size_bytes(volume) < requested_bytes(claim) or _mode(volume_spec) != _mode(claim_spec):
         return False
-    return (has.get("volumeAttributesClassName") or "") == (wants.get("volumeAttributesClassName") or "")
+    if volume["metadata"].get("deletionTimestamp"):
+        return False
+    return (volume_spec.get("volumeAttributesClassName") or "") == (claim_spec.get("volumeAttributesClassName") or "")
 
 
 def _mode(spec: Mapping[str, Any]) -> str:
     return spec.get("volumeMode") or "Filesystem"
 
 
-def _suits(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+def _matches_free_volume_rules(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
     """Return whether a free volume meets the claim's conditions other than size and topology."""
     spec = claim["spec"]
     if (volume.get("status") or {}).get("phase") != "Available":
@@ -193,7 +195,7 @@ def _suits(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
 
 
 def provisioning_reach(storage_class: Mapping[str, Any] | None) -> Reach:
-    """For which nodes a class may provision."""
+    """Return the nodes for which a StorageClass can provision volumes."""
     if storage_class is None or (storage_class.get("provisioner") or NO_PROVISIONER) == NO_PROVISIONER:
         return ()
     allowed = [term.get("matchLabelExpressions") or () for term in storage_class.get("allowedTopologies") or ()]
@@ -216,7 +218,7 @@ def capacity_reach(objects: Objects, claim: Mapping[str, Any]) -> Reach:
 
 
 def largest_volume(capacity: Mapping[str, Any]) -> int | None:
-    """The bytes of the largest volume that a CSIStorageCapacity allows; None when it does not say."""
+    """Return the size in bytes of the largest volume that a CSIStorageCapacity allows, or None if it reports no size."""
     limit = capacity.get("maximumVolumeSize") or capacity.get("capacity")
     return None if limit is None else quantity.value(limit)
 
@@ -233,7 +235,7 @@ def migrated_plugins(csi_node: Mapping[str, Any]) -> str:
 
 
 def handles_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
-    """(driver, handle) of every CSI volume of a Pod; an unbound claim has its class's driver and a handle of its own."""
+    """Yield (driver, handle) of each CSI volume of a Pod. An unbound claim gets its class's driver and a unique placeholder handle."""
     for use in claim_uses(pod):
         claim = claim_of(objects, pod.namespace, use.name)
         found = None if claim is None else driver_and_handle(claim, pod.namespace, objects)

@@ -1,4 +1,4 @@
-"""The writes with which PreBind binds a Pod's claims, and the wait for their effect.
+"""The API writes with which VolumeBinding's PreBind binds a Pod's claims, and the wait until they are bound.
 
 A matched volume gets a ``claimRef``, and a claim to be provisioned gets the selected-node annotation. The PersistentVolume controller and
 the provisioner do the rest.
@@ -19,7 +19,7 @@ from kubesim.types import Object
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 
 
-def promised(volume: Object, claim: Object) -> Object:
+def pre_bound(volume: Object, claim: Object) -> Object:
     """Return the volume, pre-bound to the claim."""
     metadata = claim["metadata"]
     reference = {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "namespace": metadata.get("namespace") or "default"}
@@ -30,37 +30,37 @@ def promised(volume: Object, claim: Object) -> Object:
     return {**volume, "metadata": {**volume["metadata"], "annotations": annotations}, "spec": {**volume["spec"], "claimRef": reference}}
 
 
-def for_node(claim: Object, node_name: str) -> Object:
+def with_selected_node(claim: Object, node_name: str) -> Object:
     """Return the claim with the selected-node annotation."""
     annotations = {**(claim["metadata"].get("annotations") or {}), SELECTED_NODE: node_name}
     return {**claim, "metadata": {**claim["metadata"], "annotations": annotations}}
 
 
 class VolumeWrites:
-    """The volumes and claims that one Pod's reservation changes: ``(resource, object)`` each, as assumed."""
+    """The volume and claim updates for one Pod. Reserve stores them in the scheduler's cache (assumes them), and PreBind sends them."""
 
     def __init__(self, objects: Objects, node_name: str, labels: Any, timeout_seconds: int) -> None:
         self._objects = objects
         self._node_name = node_name
         self._labels = labels
         self._timeout_seconds = timeout_seconds
-        self.writes: list[tuple[str, Object]] = []
-        self.claims: list[str] = []  # the keys of claims that must come to be bound
+        self.writes: list[tuple[str, Object]] = []  # (resource, updated object)
+        self.claims: list[str] = []  # the keys of the claims that PreBind waits for
         self._provisioned: list[str] = []
         self._problem = ""
 
     def match(self, claim: Object, volume: Object) -> None:
         """Assume that a volume is pre-bound to a claim."""
-        self._take("persistentvolumes", promised(volume, claim))
+        self._assume("persistentvolumes", pre_bound(volume, claim))
         self.claims.append(_key(claim))
 
     def provision(self, claim: Object) -> None:
         """Assume that a claim is to be provisioned for this node."""
-        self._take("persistentvolumeclaims", for_node(claim, self._node_name))
+        self._assume("persistentvolumeclaims", with_selected_node(claim, self._node_name))
         self.claims.append(_key(claim))
         self._provisioned.append(_key(claim))
 
-    def _take(self, resource: str, obj: Object) -> None:
+    def _assume(self, resource: str, obj: Object) -> None:
         self.writes.append((resource, obj))
         self._objects.assume(resource, obj)
 
@@ -76,23 +76,23 @@ class VolumeWrites:
             if isinstance(outcome, ApiError):
                 return Rejection(ERROR, (outcome.message,))
         claims = tuple(("persistentvolumeclaims", key) for key in self.claims)
-        is_done = yield Until(self._is_settled, self._timeout_seconds * SECOND, claims)
+        is_done = yield Until(self._is_finished, self._timeout_seconds * SECOND, claims)
         if self._problem:
             return Rejection(ERROR, (f"binding volumes: {self._problem}",))
         return None if is_done else Rejection(ERROR, ("binding volumes: context deadline exceeded",))
 
-    def _is_settled(self) -> bool:
-        """Whether every claim is bound, or one never will be (``_problem``)."""
+    def _is_finished(self) -> bool:
+        """Return whether the wait is over: every claim is bound, or one never will be, in which case ``_problem`` says why."""
         is_done = True
         for key in self.claims:
             claim = self._objects.get("persistentvolumeclaims", key)
-            self._problem = self._why_not(key, claim)
+            self._problem = self._binding_problem(key, claim)
             if self._problem:
                 return True
             is_done &= claim is not None and is_bound(claim)
         return is_done
 
-    def _why_not(self, key: str, claim: Object | None) -> str:
+    def _binding_problem(self, key: str, claim: Object | None) -> str:
         name = key.partition("/")[2]
         if claim is None:
             return f'error getting claim "{key}"'
