@@ -1,3 +1,4 @@
+# Declarations for assumptions.pyx, which assumes a Pod on its chosen node and runs the Reserve plugins.
 cimport cython
 
 from kubesim._core.scheduler.cache cimport Cache
@@ -9,9 +10,9 @@ from kubesim._core.scheduler.pods cimport PodInfo
 @cython.final
 cdef class BindingHooks:
     cdef object framework
-    cdef GpuColumns gpus    # None unless GpuDevices reserves
-    cdef bint has_plugins   # another plugin has a Reserve, Permit or PreBind for a Pod without features
-    cdef bint binds_itself  # a custom plugin or an extender takes part in Bind or PostBind
+    cdef GpuColumns gpus          # None unless the GpuDevices plugin reserves GPUs in this profile
+    cdef bint has_plugins         # some other plugin runs Reserve, Permit or PreBind even for a Pod without special features
+    cdef bint has_custom_binding  # a custom plugin or an extender takes part in Bind or PostBind
 
     cdef bint may_call_plugins(self, PodInfo info) noexcept
 
@@ -20,8 +21,8 @@ cdef class BindingHooks:
 cdef class Assumptions:
     cdef Cache cache
     cdef Nominator nominator
-    cdef list names  # of the table, by row
-    cdef dict hooks  # by scheduler name
+    cdef list names  # the node name of each row of the node table
+    cdef dict hooks  # scheduler name -> BindingHooks
 
     cpdef tuple assume(self, PodInfo info, node_name)
     cpdef bint acts_after(self, PodInfo info) except -1

@@ -1,5 +1,6 @@
-"""The one place where a Pod is assumed on its node and reserved, whichever path chose the node, and where that is undone.
+"""Assume a Pod on its chosen node and run the Reserve plugins, or undo both.
 
+The compiled and the Python scheduling cycle both use this module. A row is a node's index in the node table.
 Upstream: pkg/scheduler/schedule_one.go (assumeAndReserve, unreserveAndForget).
 """
 
@@ -13,12 +14,13 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 @cython.final
 cdef class BindingHooks:
-    """What the plugins of one profile do after a node is chosen. ``assumptions.pxd`` describes the arguments."""
+    """Describes which plugins of one profile run after a node is chosen. ``assumptions.pxd`` describes the arguments."""
 
-    def __init__(self, framework, GpuColumns gpus, bint has_plugins, bint binds_itself):
-        self.framework, self.gpus, self.has_plugins, self.binds_itself = framework, gpus, has_plugins, binds_itself
+    def __init__(self, framework, GpuColumns gpus, bint has_plugins, bint has_custom_binding):
+        self.framework, self.gpus, self.has_plugins, self.has_custom_binding = framework, gpus, has_plugins, has_custom_binding
 
     cdef bint may_call_plugins(self, PodInfo info) noexcept:
+        """Return False if no plugin but GpuDevices can apply. ``features`` are flags for host ports, volumes and the like."""
         return self.has_plugins or info.facts.features
 
 
@@ -47,7 +49,7 @@ cdef class Assumptions:
         return refusal
 
     def assume_at(self, PodInfo info not None, Py_ssize_t row):
-        """``assume`` a Pod that no plugin reserves anything for, on a row."""
+        """Call ``assume`` with a row instead of a node name. Use it only for Pods that no Reserve plugin can reject."""
         if not 0 <= row < len(self.names):
             raise IndexError(f"row {row} of {len(self.names)}")
         self.assume(info, self.names[row])
@@ -63,5 +65,5 @@ cdef class Assumptions:
         return hooks.may_call_plugins(info) and hooks.framework.acts_after(info)
 
     cdef bint needs_only_binding(self, PodInfo info) except -1:
-        """Whether nothing but a built-in binder acts on an assumed Pod."""
-        return not (<BindingHooks> self.hooks[info.facts.scheduler_name]).binds_itself and not self.acts_after(info)
+        """Return whether a built-in binder is the only plugin that still has to run for an assumed Pod."""
+        return not (<BindingHooks> self.hooks[info.facts.scheduler_name]).has_custom_binding and not self.acts_after(info)

@@ -1,3 +1,6 @@
+# Declarations for backlog.pyx, which finds the unschedulable Pods that are worth retrying. A slot is the record of one such Pod,
+# a class is a group of Pods that are allowed on the same nodes, and a sequence is an ordered list of slots.
+# Dimension key: S slots, C classes, K changed rows (nodes), W resource columns.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -7,61 +10,62 @@ from kubesim._core.scheduler.pods cimport Facts, PodInfo
 from kubesim._core.scheduler.room cimport Room, Rooms
 
 cdef enum:
-    EMPTY = -1       # no slot, and the sequence without any
-    RETRY_CLASS = 0  # the class without a mask: its Pods pass the next time that they are screened
+    EMPTY = -1       # stands for "no slot" and for the empty sequence
+    RETRY_CLASS = 0  # the class without a node mask; its Pods are retried by the next search
 
 
 @cython.final
 cdef class Backlog:
-    cdef object screen                      # the ``Screen``, which keeps the classes
-    cdef object gpu_plugin                  # the name of GpuDevices
+    cdef object screen             # the Python ``Screen``, which assigns Pods to classes and computes the masks
+    cdef object gpu_plugin         # the name of the GpuDevices plugin
     cdef Rooms rooms
     cdef Rows rows
     cdef ChangeLog node_log
-    cdef int64_t nodes_seen                 # names the nodes for which the masks were last refreshed
+    cdef int64_t nodes_version     # identifies the state of the nodes when the masks were last refreshed
     cdef readonly RowChanges changes
-    cdef readonly set events                # those that wake the Pods
-    cdef public bint follows_pods           # whether a mask depends on other Pods
+    cdef readonly set events       # the cluster events that trigger a new search
+    cdef public bint follows_pods  # whether a mask depends on other Pods
     # The classes:
-    cdef readonly list masks_C, counts_C    # the allowed rows as bytes, or None for all Pods to pass; the number of slots
-    cdef readonly bytearray plane_C         # the plane of the room that counts
-    cdef readonly bytearray is_local_C      # whether ``Screen.narrowed`` must apply more filters to the mask
-    cdef readonly dict stale                # not empty while a mask awaits ``Screen.refresh``
-    cdef readonly dict shortcuts            # the class by the key of ``admit``, for Pods that differ only in their requests
+    cdef readonly list counts_C         # the number of slots in the class
+    cdef readonly list masks_C          # one byte per row, nonzero if the node is allowed; None retries all Pods of the class
+    cdef readonly bytearray plane_C     # which available resources apply: FREE_PLANE, or PREEMPTED_PLANE for Pods that may preempt
+    cdef readonly bytearray is_local_C  # whether ``Screen.narrowed`` must apply more filters to the mask
+    cdef readonly dict stale            # the classes whose mask ``Screen.refresh`` must recompute, as keys
+    cdef readonly dict shortcuts        # the key that ``admit`` builds -> class, for Pods that differ only in their requests
     # The slots:
-    cdef list free
+    cdef list free_slots                 # the released slots, which are reused first
     cdef Py_ssize_t width, slot_count
-    cdef int64_t[:, ::1] links_S5
-    cdef int64_t[:, :, ::1] amounts_S2W
-    # The last request that was found to fit nowhere, and the clock then:
-    cdef Facts proved
-    cdef int64_t proved_at, proved_copies, proved_gpu_need
+    cdef int64_t[:, ::1] links_S5        # per slot: class, nominated row, copies that must fit, left child, right child
+    cdef int64_t[:, :, ::1] amounts_S2W  # per slot: its requests, and the minimum requests in its subtree
+    # The last request that was found to fit on no node, and the value of ``changes.clock`` at that time:
+    cdef Facts no_fit_facts
+    cdef int64_t no_fit_at, no_fit_copies, no_fit_gpu_need
     # The state of one search:
-    cdef Room room
-    cdef int64_t since
-    cdef int64_t[::1] changed_K             # the changed rows that have room for the smallest requests
+    cdef Room available
+    cdef int64_t since           # only rows that changed after this value of ``changes.clock`` are examined
+    cdef int64_t[::1] changed_K  # the changed rows on which the minimum requests of the sequence fit
     cdef Py_ssize_t changed_count
-    cdef int64_t[::1] largest_W             # the most room on any of them
-    cdef bint prunes                        # no Pod passes without fitting
-    cdef list searched_masks_C              # ``masks_C``, narrowed by local filters
-    cdef int64_t before, after              # the sequences on both sides of the slot that was found
+    cdef int64_t[::1] largest_W  # per resource, the most that is available on any of those rows
+    cdef bint can_prune          # subtrees that fit nowhere can be skipped, because no Pod is retried unconditionally
+    cdef list searched_masks_C   # ``masks_C`` after ``Screen.narrowed``
+    cdef int64_t before, after   # the sequences on both sides of the slot that was found
 
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2
     cpdef int64_t gpu_need(self, PodInfo pod, tuple rejected_by) except -1
     cpdef int64_t new_slot(self, Demand demand, int64_t copies, int64_t gpu_need=*) except -1
-    cpdef int assign(self, int64_t slot, Py_ssize_t number) except -1
+    cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1
     cpdef int release(self, int64_t slot) except -1
     cpdef bint wakes(self, event, old, new) except -1
     cpdef int64_t joined(self, int64_t first, int64_t second) noexcept
     cdef int64_t split(self, int64_t sequence, int64_t priority, int64_t since) except -2
-    cdef int note_no_room(self, Facts facts, int64_t copies, int64_t gpu_need) except -1
-    cdef int follow_shape(self) except -1
+    cdef int record_no_fit(self, Facts facts, int64_t copies, int64_t gpu_need) except -1
+    cdef int resize_to_table(self) except -1
     cdef int refresh(self) except -1
     cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1
     cdef bint may_fit(self, const int64_t *requests) noexcept
     cdef int64_t search(self, int64_t slot) except -2
-    cdef bint passes(self, int64_t slot) except -1
+    cdef bint is_worth_retrying(self, int64_t slot) except -1
     cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1
     cdef bint fits_anywhere(self, int64_t slot) except -1
     cdef bint all_copies_fit(self, int64_t slot) except -1
-    cdef void summarize(self, int64_t slot) noexcept
+    cdef void update_subtree_min(self, int64_t slot) noexcept

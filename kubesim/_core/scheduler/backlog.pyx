@@ -1,11 +1,12 @@
-"""The Pods that the backlog screen holds, and the search for the first one whose requests fit on a node that changed.
+"""Find the first unschedulable Pod that is worth retrying because its requests fit on a node that has changed.
 
-A slot is one Pod: its class, its nominated row, its W requests, and how many copies of it must fit (a gang). A class has a mask of rows
-(bytes; None lets its Pods pass always) and selects a plane of the room. A sequence of slots is a treap, named by its root. Each subtree
-knows its smallest requests, so a search skips those that fit on no changed row, and cutting and joining take O(log n).
-The reference is in tests/scheduler/test_backlog_search.py.
+The scheduling queue uses this to skip attempts that would certainly fail. The Python class ``Screen`` evaluates the filter plugins.
+A *slot* records one Pod: its class, its nominated row (node), its requests, and how many copies of it must fit (more than 1 for a gang).
+A *class* groups the Pods that are allowed on the same nodes. A *sequence* is an ordered list of slots, stored as a treap (a randomized
+binary tree) and identified by its root slot. Each subtree stores its minimum requests, so a search skips subtrees that fit on no changed
+node. Splitting and joining take O(log n). The reference implementation is in tests/scheduler/test_backlog_search.py.
 
-Dimension key: S slots, C classes, K changed rows, W resources (see room.pyx).
+Dimension key: S slots, C classes, K changed rows, W resource columns (as in ``AvailabilityCache``).
 """
 
 cimport cython
@@ -21,78 +22,84 @@ import numpy as np
 
 cdef extern from *:
     """
-    /* A slot's place in the heap order of its treap: the finaliser of splitmix64. In C because it wraps around on purpose. */
+    /* A slot's heap priority in its treap: the finaliser of splitmix64. It is written in C because it overflows on purpose. */
     static inline uint64_t kubesim_weight(uint64_t value) {
         value = (value ^ (value >> 30)) * 0xBF58476D1CE4E5B9u;
         value = (value ^ (value >> 27)) * 0x94D049BB133111EBu;
         return value ^ (value >> 31);
     }
     """
-    uint64_t weight "kubesim_weight"(uint64_t value) noexcept nogil
+    uint64_t heap_priority "kubesim_weight"(uint64_t value) noexcept nogil
 
-cdef enum:  # the fields of a slot
-    CLASS, NOMINATED_ROW, COPIES, LEFT, RIGHT, LINKS
+cdef enum:  # the columns of ``links_S5``
+    CLASS, NOMINATED_ROW, COPIES, LEFT, RIGHT, FIELD_COUNT
 
-cdef enum:  # the amounts of a slot: its own requests, and the smallest in its subtree
-    OWN, SMALLEST
+cdef enum:  # the second index of ``amounts_S2W``: a slot's requests, and the minimum requests in its subtree
+    REQUESTS, SUBTREE_MIN
 
 cdef enum:
-    SLOTS_FIRST = 64
+    INITIAL_SLOT_COUNT = 64
 
 RETRY, NO_SLOT = RETRY_CLASS, EMPTY
 
 
 @cython.final
 cdef class Backlog:
-    """The slots of one ``Screen``. ``backlog.pxd`` describes the arguments and attributes."""
+    """The unschedulable Pods of one scheduler, as slots. ``backlog.pxd`` describes the arguments and attributes."""
 
     def __init__(self, Rooms rooms not None, screen, gpu_plugin):
         table = rooms.table
-        self.rooms, self.screen, self.gpu_plugin, self.rows, self.node_log = rooms, screen, gpu_plugin, table.rows, table.node_log
+        self.rooms, self.screen, self.gpu_plugin = rooms, screen, gpu_plugin
+        self.rows, self.node_log = table.rows, table.node_log
         self.changes = RowChanges(table, (table.node_log, table.pod_log, rooms.nominator.log))
         self.masks_C, self.counts_C, self.plane_C, self.is_local_C = [None], [0], bytearray(1), bytearray(1)
-        self.stale, self.shortcuts, self.events, self.free = {}, {}, set(), []
-        self.nodes_seen, self.width = -1, EXTRA_COLUMNS
-        self.links_S5, self.amounts_S2W = np.zeros((SLOTS_FIRST, LINKS), np.int64), np.zeros((SLOTS_FIRST, 2, self.width), np.int64)
+        self.stale, self.shortcuts, self.events, self.free_slots = {}, {}, set(), []
+        self.nodes_version, self.width = -1, EXTRA_COLUMNS
+        self.links_S5 = np.zeros((INITIAL_SLOT_COUNT, FIELD_COUNT), np.int64)
+        self.amounts_S2W = np.zeros((INITIAL_SLOT_COUNT, 2, self.width), np.int64)
         self.changed_K, self.largest_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
 
     def __len__(self):
-        return self.slot_count - len(self.free)
+        return self.slot_count - len(self.free_slots)
 
     @property
     def clock(self):
-        """Names the state of the nodes that the last ``admit`` or ``cut`` saw."""
+        """The logical time of the node changes that the last ``admit`` or ``cut`` saw. ``cut`` takes it as ``since``."""
         return self.changes.clock
 
     # ---- slots ---------------------------------------------------------------------------------------------------------------
 
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2:
-        """Give a slot to a Pod that has just failed; NO_SLOT if the screen cannot tell when it is worth another attempt."""
+        """Create a slot for a Pod that has just failed to schedule, and return it.
+
+        Return NO_SLOT if the backlog cannot determine when the Pod is worth retrying. A Pod whose class is cached in ``shortcuts`` is
+        handled here, and any other by ``Screen.admit``.
+        """
         cdef Facts facts = pod.facts
         if facts.features or pod.uid in self.rooms.nominator or pod.nominated_name():
             return self.screen.admit(pod, rejected_by, copies, None)
         key = (facts.node_rules, facts.scheduler_name, facts.preemption_policy, rejected_by)
         self.refresh()
-        number = self.shortcuts.get(key)
-        if number is None or facts.demand is None:
+        class_index = self.shortcuts.get(key)
+        if class_index is None or facts.demand is None:
             return self.screen.admit(pod, rejected_by, copies, key)
         cdef int64_t gpu_need = self.gpu_need(pod, rejected_by)
         cdef int64_t slot = self.new_slot(facts.demand, copies, gpu_need)
-        self.assign(slot, number)
-        if facts is self.proved and self.changes.clock == self.proved_at and copies >= self.proved_copies:
-            if gpu_need >= self.proved_gpu_need:
+        self.assign(slot, class_index)
+        if facts is self.no_fit_facts and self.changes.clock == self.no_fit_at and copies >= self.no_fit_copies:
+            if gpu_need >= self.no_fit_gpu_need:
                 return slot
-        self.room = self.rooms.at(facts.priority, None)
+        self.available = self.rooms.for_priority(facts.priority, None)
         if self.fits_anywhere(slot):
             self.release(slot)
             return self.screen.admit(pod, rejected_by, copies, key) if self.rooms.table.index_of_pods.carriers else EMPTY
-        self.note_no_room(facts, copies, gpu_need)
+        self.record_no_fit(facts, copies, gpu_need)
         return slot
 
-    cdef int note_no_room(self, Facts facts, int64_t copies, int64_t gpu_need) except -1:
-        """Spare ``admit`` its pass over the nodes: it is known that such Pods fit nowhere now."""
+    cdef int record_no_fit(self, Facts facts, int64_t copies, int64_t gpu_need) except -1:
+        """Record that such a request fits on no node now, so that ``admit`` can skip its pass over the nodes."""
         self.changes.follow()
-        self.proved, self.proved_at, self.proved_copies, self.proved_gpu_need = facts, self.changes.clock, copies, gpu_need
+        self.no_fit_facts, self.no_fit_at, self.no_fit_copies, self.no_fit_gpu_need = facts, self.changes.clock, copies, gpu_need
         return 0
 
     cpdef int64_t gpu_need(self, PodInfo pod, tuple rejected_by) except -1:
@@ -100,10 +107,10 @@ cdef class Backlog:
         return self.rooms.gpus.need(pod) if self.rooms.gpus is not None and self.gpu_plugin in rejected_by else 0
 
     cpdef int64_t new_slot(self, Demand demand, int64_t copies, int64_t gpu_need=0) except -1:
-        """Return a sequence of one slot of the class RETRY. ``demand`` is what must fit; None for nothing, not even the Pod itself."""
-        cdef int64_t slot = self.free.pop() if self.free else self.slot_count
+        """Return a new slot of the class RETRY. ``demand`` is what must fit; with None, not even the Pod limit is checked."""
+        cdef int64_t slot = self.free_slots.pop() if self.free_slots else self.slot_count
         cdef Py_ssize_t index
-        self.follow_shape()
+        self.resize_to_table()
         if slot == self.links_S5.shape[0]:
             self.links_S5 = np.pad(self.links_S5, ((0, slot), (0, 0)))
             self.amounts_S2W = np.pad(self.amounts_S2W, ((0, slot), (0, 0), (0, 0)))
@@ -112,23 +119,23 @@ cdef class Backlog:
         self.links_S5[slot, NOMINATED_ROW] = self.links_S5[slot, LEFT] = self.links_S5[slot, RIGHT] = EMPTY
         self.counts_C[RETRY_CLASS] += 1
         for index in range(self.width):
-            self.amounts_S2W[slot, OWN, index] = 0
-        self.amounts_S2W[slot, OWN, self.width - GPU_FROM_END] = gpu_need
+            self.amounts_S2W[slot, REQUESTS, index] = 0
+        self.amounts_S2W[slot, REQUESTS, self.width - GPU_FROM_END] = gpu_need
         if demand is not None:
-            add_demand(&self.amounts_S2W[slot, OWN, 0], self.width, demand, 1)
-        self.summarize(slot)
+            add_demand(&self.amounts_S2W[slot, REQUESTS, 0], self.width, demand, 1)
+        self.update_subtree_min(slot)
         return slot
 
     def nominate(self, int64_t slot, int64_t row):
-        """Let a slot, which is not yet joined with others, pass whenever this row changes; -1 for none."""
+        """Retry the Pod of a slot whenever ``row`` changes; -1 means no row. Call this before the slot is joined with others."""
         self.links_S5[slot, NOMINATED_ROW] = row
-        self.summarize(slot)
+        self.update_subtree_min(slot)
 
-    cpdef int assign(self, int64_t slot, Py_ssize_t number) except -1:
-        """Move a slot to a class. With RETRY it passes the next time that it is screened."""
+    cpdef int assign(self, int64_t slot, Py_ssize_t class_index) except -1:
+        """Move a slot to a class, and drop its old class if that is now empty. With RETRY, the next search returns the slot."""
         cdef Py_ssize_t old = self.links_S5[slot, CLASS]
-        self.links_S5[slot, CLASS] = number
-        self.counts_C[number] += 1
+        self.links_S5[slot, CLASS] = class_index
+        self.counts_C[class_index] += 1
         self.counts_C[old] -= 1
         if old != RETRY_CLASS and not self.counts_C[old]:
             self.screen.drop_class(old)
@@ -138,10 +145,11 @@ cdef class Backlog:
         """Free a slot that is not joined with others."""
         self.assign(slot, RETRY_CLASS)
         self.counts_C[RETRY_CLASS] -= 1
-        self.free.append(slot)
+        self.free_slots.append(slot)
         return 0
 
-    cdef int follow_shape(self) except -1:
+    cdef int resize_to_table(self) except -1:
+        """Grow the arrays if the node table has gained resource columns or rows."""
         cdef Py_ssize_t width = self.rows.column_count + EXTRA_COLUMNS
         if self.width != width:
             added = [self.width - EXTRA_COLUMNS] * (width - self.width)
@@ -153,44 +161,45 @@ cdef class Backlog:
         return 0
 
     cpdef bint wakes(self, event, old, new) except -1:
-        """Take in an event that the node table already shows; whether the Pods should be screened again."""
+        """Process a cluster event that the node table already reflects. Return whether the Pods should be searched again."""
         if self.follows_pods or event[0] == "Node":
             return self.screen.wakes(event, old, new)
         return event in self.events
 
     # ---- sequences -----------------------------------------------------------------------------------------------------------
 
-    cdef void summarize(self, int64_t slot) noexcept:
+    cdef void update_subtree_min(self, int64_t slot) noexcept:
+        """Recompute the minimum requests of a slot's subtree. A nominated Pod counts as 0, so that no search skips it."""
         cdef int64_t smallest, left = self.links_S5[slot, LEFT], right = self.links_S5[slot, RIGHT]
         cdef Py_ssize_t column
         for column in range(self.width):
-            smallest = self.amounts_S2W[slot, OWN, column] if self.links_S5[slot, NOMINATED_ROW] == EMPTY else 0
+            smallest = self.amounts_S2W[slot, REQUESTS, column] if self.links_S5[slot, NOMINATED_ROW] == EMPTY else 0
             if left != EMPTY:
-                smallest = min(smallest, self.amounts_S2W[left, SMALLEST, column])
+                smallest = min(smallest, self.amounts_S2W[left, SUBTREE_MIN, column])
             if right != EMPTY:
-                smallest = min(smallest, self.amounts_S2W[right, SMALLEST, column])
-            self.amounts_S2W[slot, SMALLEST, column] = smallest
+                smallest = min(smallest, self.amounts_S2W[right, SUBTREE_MIN, column])
+            self.amounts_S2W[slot, SUBTREE_MIN, column] = smallest
 
     cpdef int64_t joined(self, int64_t first, int64_t second) noexcept:
-        """One sequence after another."""
+        """Return the concatenation of two sequences."""
         return join(self, first, second)
 
     def slots(self, int64_t sequence):
-        """The slots of a sequence, in order."""
+        """Return the slots of a sequence, in order."""
         if sequence == EMPTY:
             return []
         return [*self.slots(self.links_S5[sequence, LEFT]), sequence, *self.slots(self.links_S5[sequence, RIGHT])]
 
     def cut(self, int64_t sequence, int64_t priority, int64_t since):
-        """Split a sequence at its first Pod that is worth an attempt: (before, slot, after); (sequence, -1, -1) if there is none.
+        """Split a sequence at its first Pod that is worth retrying. Return (before, slot, after), or (sequence, -1, -1) if there is none.
 
-        All its Pods have this priority, and none was worth an attempt at the ``clock`` ``since``.
+        All Pods of the sequence must have ``priority``, and none of them was worth retrying when ``clock`` had the value ``since``.
         """
         slot = self.split(sequence, priority, since)
         return self.before, slot, self.after
 
     cdef int64_t split(self, int64_t sequence, int64_t priority, int64_t since) except -2:
-        """``cut``, with the two sequences in ``before`` and ``after``."""
+        """Like ``cut``, but return only the slot, and store the two sequences in ``self.before`` and ``self.after``."""
         cdef int64_t slot = EMPTY
         if sequence != EMPTY:
             self.refresh()
@@ -203,43 +212,44 @@ cdef class Backlog:
     # ---- the search ----------------------------------------------------------------------------------------------------------
 
     cdef int refresh(self) except -1:
+        """Read the change logs, and have the class masks recomputed if a node changed or a mask is stale."""
         self.changes.follow()
-        if self.stale or self.nodes_seen != self.node_log.end + len(self.rooms.pods):  # neither ever falls
-            self.nodes_seen = self.node_log.end + len(self.rooms.pods)
+        if self.stale or self.nodes_version != self.node_log.end + len(self.rooms.pods):  # both terms only grow
+            self.nodes_version = self.node_log.end + len(self.rooms.pods)
             self.screen.refresh()
         return 0
 
     cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1:
-        """List the rows that changed and have room for the smallest requests of a sequence."""
-        cdef Py_ssize_t column, number, count = 0, row = self.changes.newest
-        cdef const int64_t *room
-        self.follow_shape()
-        self.room = self.rooms.at(priority, None)
+        """Collect in ``changed_K`` the changed rows on which the minimum requests of a sequence fit after preemption."""
+        cdef Py_ssize_t column, class_index, count = 0, row = self.changes.newest
+        cdef const int64_t *available
+        self.resize_to_table()
+        self.available = self.rooms.for_priority(priority, None)
         for column in range(self.width):
             self.largest_W[column] = -1
         while row >= 0 and self.changes.changed_at[row] > since:
-            self.rooms.update(self.room, row)
-            room = &self.room.room_N2W[row, PREEMPTED_PLANE, 0]
-            if fits(&self.amounts_S2W[sequence, SMALLEST, 0], room, self.width):
+            self.rooms.update(self.available, row)
+            available = &self.available.amounts_N2W[row, PREEMPTED_PLANE, 0]
+            if fits(&self.amounts_S2W[sequence, SUBTREE_MIN, 0], available, self.width):
                 self.changed_K[count] = row
                 count += 1
                 for column in range(self.width):
-                    self.largest_W[column] = max(self.largest_W[column], room[column])
+                    self.largest_W[column] = max(self.largest_W[column], available[column])
             row = self.changes.older_N[row]
-        self.since, self.changed_count, self.searched_masks_C, self.prunes = since, count, self.masks_C, True
-        for number in range(len(self.masks_C)):
-            if self.masks_C[number] is None and self.counts_C[number]:
-                self.prunes = False
+        self.since, self.changed_count, self.searched_masks_C, self.can_prune = since, count, self.masks_C, True
+        for class_index in range(len(self.masks_C)):
+            if self.masks_C[class_index] is None and self.counts_C[class_index]:
+                self.can_prune = False
         return 0
 
     cdef int64_t search(self, int64_t slot) except -2:
-        """The first slot of a subtree that passes. If there is one, the subtree is split into ``before``, it and ``after``."""
-        if slot == EMPTY or (self.prunes and not self.may_fit(&self.amounts_S2W[slot, SMALLEST, 0])):
+        """Return the first slot of a subtree that is worth retrying, or EMPTY. On success, split the subtree around that slot."""
+        if slot == EMPTY or (self.can_prune and not self.may_fit(&self.amounts_S2W[slot, SUBTREE_MIN, 0])):
             return EMPTY
         cdef int64_t found = self.search(self.links_S5[slot, LEFT])
         if found != EMPTY:
             self.links_S5[slot, LEFT], self.after = self.after, slot
-        elif self.passes(slot):
+        elif self.is_worth_retrying(slot):
             found, self.before, self.after = slot, self.links_S5[slot, LEFT], self.links_S5[slot, RIGHT]
             self.links_S5[slot, LEFT] = self.links_S5[slot, RIGHT] = EMPTY
         else:
@@ -247,101 +257,103 @@ cdef class Backlog:
             if found == EMPTY:
                 return EMPTY
             self.links_S5[slot, RIGHT], self.before = self.before, slot
-        self.summarize(slot)
+        self.update_subtree_min(slot)
         return found
 
     cdef bint may_fit(self, const int64_t *requests) noexcept:
-        """Whether any listed row has room for these requests, whatever the class."""
+        """Return whether these requests fit on any row of ``changed_K`` after preemption, ignoring the class masks."""
         cdef Py_ssize_t index
         if fits(requests, &self.largest_W[0], self.width):
             for index in range(self.changed_count):
-                if fits(requests, &self.room.room_N2W[self.changed_K[index], PREEMPTED_PLANE, 0], self.width):
+                if fits(requests, &self.available.amounts_N2W[self.changed_K[index], PREEMPTED_PLANE, 0], self.width):
                     return True
         return False
 
-    cdef bint passes(self, int64_t slot) except -1:
-        """Whether a Pod is worth another attempt."""
-        cdef Py_ssize_t number = self.links_S5[slot, CLASS]
+    cdef bint is_worth_retrying(self, int64_t slot) except -1:
+        """Return whether the Pod of a slot is worth retrying."""
+        cdef Py_ssize_t class_index = self.links_S5[slot, CLASS]
         cdef int64_t nominated = self.links_S5[slot, NOMINATED_ROW]
-        mask = self.masks_C[number]
+        mask = self.masks_C[class_index]
         if mask is None or (nominated != EMPTY and self.changes.changed_at[nominated] > self.since):
             return True
-        if not fits(&self.amounts_S2W[slot, OWN, 0], &self.largest_W[0], self.width):
+        if not fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.largest_W[0], self.width):
             return False
-        if self.is_local_C[number] and self.searched_masks_C[number] is mask and self.fits_on_changed(slot, mask):
+        if self.is_local_C[class_index] and self.searched_masks_C[class_index] is mask and self.fits_on_changed(slot, mask):
             if self.searched_masks_C is self.masks_C:
                 self.searched_masks_C = list(self.masks_C)
             rows = np.sort(self.changed_K[: self.changed_count])
-            self.searched_masks_C[number] = self.screen.narrowed(number, mask, rows, self.room.priority)
-        return self.fits_on_changed(slot, self.searched_masks_C[number]) and self.all_copies_fit(slot)
+            self.searched_masks_C[class_index] = self.screen.narrowed(class_index, mask, rows, self.available.priority)
+        return self.fits_on_changed(slot, self.searched_masks_C[class_index]) and self.all_copies_fit(slot)
 
     cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1:
-        cdef const char *is_open = open_rows(self, mask)
+        """Return whether a slot's requests fit on a changed row that the mask allows."""
+        cdef const char *allowed_N = mask_bytes(self, mask)
         cdef int plane = self.plane_C[self.links_S5[slot, CLASS]]
         cdef Py_ssize_t index, row
         for index in range(self.changed_count):
             row = self.changed_K[index]
-            if is_open[row] and fits(&self.amounts_S2W[slot, OWN, 0], &self.room.room_N2W[row, plane, 0], self.width):
+            if allowed_N[row] and fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.available.amounts_N2W[row, plane, 0], self.width):
                 return True
         return False
 
     cdef bint fits_anywhere(self, int64_t slot) except -1:
-        """``passes`` as if all rows had changed, for a class without local filters."""
-        cdef Py_ssize_t row, number = self.links_S5[slot, CLASS]
-        cdef int plane = self.plane_C[number]
-        if self.masks_C[number] is None:
+        """Like ``is_worth_retrying``, but examine all rows. The slot's class must not need ``Screen.narrowed``."""
+        cdef Py_ssize_t row, class_index = self.links_S5[slot, CLASS]
+        cdef int plane = self.plane_C[class_index]
+        if self.masks_C[class_index] is None:
             return True
-        cdef const char *is_open = open_rows(self, self.masks_C[number])
+        cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
         for row in range(len(self.rooms.pods)):
-            if is_open[row]:
-                self.rooms.update(self.room, row)
-                if fits(&self.amounts_S2W[slot, OWN, 0], &self.room.room_N2W[row, plane, 0], self.width):
+            if allowed_N[row]:
+                self.rooms.update(self.available, row)
+                if fits(&self.amounts_S2W[slot, REQUESTS, 0], &self.available.amounts_N2W[row, plane, 0], self.width):
                     return self.all_copies_fit(slot)
         return False
 
     cdef bint all_copies_fit(self, int64_t slot) except -1:
-        """Whether the amounts of all Pods of a gang fit on the open rows, given that one Pod does."""
+        """Return whether the requests of all Pods of a gang fit on the allowed rows, given that those of one Pod do."""
         cdef int64_t count, missing = self.links_S5[slot, COPIES]
         if missing == 1:
             return True
-        cdef Py_ssize_t row, column, number = self.links_S5[slot, CLASS]
-        cdef const char *is_open = open_rows(self, self.masks_C[number])
-        cdef const int64_t *requests = &self.amounts_S2W[slot, OWN, 0]
-        cdef int plane = self.plane_C[number]
+        cdef Py_ssize_t row, column, class_index = self.links_S5[slot, CLASS]
+        cdef const char *allowed_N = mask_bytes(self, self.masks_C[class_index])
+        cdef const int64_t *requests = &self.amounts_S2W[slot, REQUESTS, 0]
+        cdef int plane = self.plane_C[class_index]
         for row in range(len(self.rooms.pods)):
-            if is_open[row]:
-                self.rooms.update(self.room, row)
+            if allowed_N[row]:
+                self.rooms.update(self.available, row)
                 count = missing
                 for column in range(self.width):
                     if requests[column] and column != self.width - GPU_FROM_END:
-                        count = min(count, self.room.room_N2W[row, plane, column] // requests[column])
+                        count = min(count, self.available.amounts_N2W[row, plane, column] // requests[column])
                 missing -= count
                 if not missing:
                     return True
         return False
 
 
-cdef const char *open_rows(Backlog backlog, bytes mask) except NULL:
+cdef const char *mask_bytes(Backlog backlog, bytes mask) except NULL:
     if len(mask) < len(backlog.rooms.pods):
         raise ValueError(f"a mask has {len(mask)} rows; expected {len(backlog.rooms.pods)}")
     return PyBytes_AS_STRING(mask)
 
 
 cdef int64_t join(Backlog backlog, int64_t first, int64_t second) noexcept:
+    """Concatenate two treaps and return the new root."""
     if first == EMPTY or second == EMPTY:
-        return max(first, second)
-    if weight(first) > weight(second):
+        return max(first, second)  # the one that is not EMPTY, if any
+    if heap_priority(first) > heap_priority(second):
         backlog.links_S5[first, RIGHT] = join(backlog, backlog.links_S5[first, RIGHT], second)
-        backlog.summarize(first)
+        backlog.update_subtree_min(first)
         return first
     backlog.links_S5[second, LEFT] = join(backlog, first, backlog.links_S5[second, LEFT])
-    backlog.summarize(second)
+    backlog.update_subtree_min(second)
     return second
 
 
-cdef inline bint fits(const int64_t *requests, const int64_t *room, Py_ssize_t width) noexcept nogil:
+cdef inline bint fits(const int64_t *requests, const int64_t *available, Py_ssize_t width) noexcept nogil:
     cdef Py_ssize_t column
     for column in range(width):
-        if requests[column] > room[column]:
+        if requests[column] > available[column]:
             return False
     return True

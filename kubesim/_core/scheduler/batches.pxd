@@ -1,3 +1,4 @@
+# Declarations for batches.pyx, which pops Pods from the scheduling queue and runs a scheduling cycle for each.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -13,15 +14,15 @@ cdef class Batches:
     cdef object kernel, table
     cdef Queue queue
     cdef Outcomes outcomes
-    cdef dict cycles            # the ``CompiledCycle`` by scheduler name; empty if a cycle takes time
-    cdef object attempt         # the Python cycle: (popped Pod, the most Pods that it may take) -> how many it took
-    cdef object whole_gangs     # the ``Gangs``, if all Pods of a gang are pending together and no Permit holds them; else None
-    cdef Py_ssize_t batch_max
-    cdef readonly Wakeup wakeup  # runs a batch
-    cdef public bint is_busy    # nothing is popped meanwhile
-    cdef public bint pauses     # every Pod goes to ``attempt``
+    cdef dict cycles             # scheduler name -> CompiledCycle; empty if a cycle takes simulated time
+    cdef object python_cycle     # runs the Python cycle: (popped Pod, maximum number of Pods to handle) -> number of Pods handled
+    cdef object whole_gangs      # the ``Gangs``, if all Pods of a gang become pending together and no Permit plugin delays them; else None
+    cdef Py_ssize_t batch_max    # the number of Pods after which ``run`` yields to the event loop
+    cdef readonly Wakeup wakeup  # schedules a call of ``run``
+    cdef public bint is_busy     # while this is set, ``run`` pops no Pod
+    cdef public bint pauses      # while this is set, every Pod goes to the Python cycle, which can pause the simulation
     cdef object timer, on_timer
-    cdef int64_t timer_ns       # -1 without a timer
+    cdef int64_t timer_ns        # when the flush timer fires; -1 without a timer
     cdef int timer_priority
 
     cpdef int set_timer(self) except -1

@@ -18,7 +18,7 @@ class Batches:
         table: NodeTable,
         outcomes: Outcomes,
         cycles: dict[str, CompiledCycle],
-        attempt: Callable[[QueuedPod, int], int],
+        python_cycle: Callable[[QueuedPod, int], int],
         whole_gangs: Gangs | None,
         batch_max: int,
     ) -> None: ...

@@ -1,6 +1,7 @@
-"""Drain the scheduling queue in batches, and wake up when it has something to flush.
+"""The scheduler's main loop: pop Pods from the scheduling queue in batches, and set a timer for the queue's next flush.
 
-Each Pod is first offered to the compiled cycle, and else goes to the Python cycle. Both hand their result to ``Outcomes``.
+Each Pod is first offered to the compiled scheduling cycle, which handles the common cases. The remaining Pods go to the Python cycle.
+Both cycles pass their result to ``Outcomes``, which binds or requeues the Pod.
 """
 
 cimport cython
@@ -20,32 +21,34 @@ from kubesim._core.kernel.agenda import PRIORITY_STANDING
 
 @cython.final
 cdef class Batches:
-    """The driver of one scheduling loop. ``batches.pxd`` describes the arguments. It is busy until the loop begins."""
+    """Drives one scheduling loop. ``batches.pxd`` describes the arguments. ``is_busy`` is set until the loop starts."""
 
-    def __init__(self, kernel, table, Outcomes outcomes not None, dict cycles not None, attempt, whole_gangs, Py_ssize_t batch_max):
+    def __init__(self, kernel, table, Outcomes outcomes not None, dict cycles not None, python_cycle, whole_gangs, Py_ssize_t batch_max):
         self.kernel, self.table, self.outcomes, self.queue = kernel, table, outcomes, outcomes.queue
-        self.cycles, self.attempt, self.whole_gangs, self.batch_max = cycles, attempt, whole_gangs, batch_max
+        self.cycles, self.python_cycle, self.whole_gangs, self.batch_max = cycles, python_cycle, whole_gangs, batch_max
         self.wakeup, self.on_timer = Wakeup(kernel, self.run), self._on_timer
         self.is_busy, self.timer_ns = True, -1
 
     def run(self):
-        """Attempt a batch of Pods. The rest of the queue follows after the other events of this instant."""
+        """Schedule one batch of Pods. If more are ready, run again after the other events of this simulated instant."""
         cdef int64_t now_ns = self.kernel.now_ns
-        cdef Py_ssize_t count, left = self.batch_max
-        while left > 0 and not self.is_busy:
+        cdef Py_ssize_t count, remaining = self.batch_max
+        while remaining > 0 and not self.is_busy:
             queued = self.queue.pop(now_ns)
             if queued is None:
                 break
             count = 0 if self.pauses else self.attempt_compiled(queued)
-            left -= count or <Py_ssize_t> self.attempt(queued, left)
+            if not count:
+                count = <Py_ssize_t> self.python_cycle(queued, remaining)
+            remaining -= count
         if self.is_busy:
             return
-        if left <= 0 and self.queue.has_ready(now_ns):
+        if remaining <= 0 and self.queue.has_ready(now_ns):
             self.wakeup.set()
         self.set_timer()
 
     cdef Py_ssize_t attempt_compiled(self, QueuedPod queued) except -1:
-        """Bind or reject a popped Pod, and return how many Pods that took; 0 leaves it to the Python cycle."""
+        """Bind or reject a popped Pod. Return the number of Pods handled, or 0 if the Python cycle must handle the Pod."""
         cdef PodInfo info = queued.info
         cdef CompiledCycle cycle = self.cycles.get(info.facts.scheduler_name)
         if cycle is None or info.is_being_deleted():
@@ -63,14 +66,14 @@ cdef class Batches:
         return 1
 
     cdef Py_ssize_t bind_gang(self, CompiledCycle cycle, QueuedPod popped) except -1:
-        """Bind a gang of equal Pods that are sure to fit, which needs no trial."""
+        """Bind all Pods of a gang if they are identical and certain to fit. Return their number, or 0 if none was bound."""
         cdef PodInfo first = popped.info
         cdef QueuedPod queued
         cdef list members = [self.queue.pods[uid] for uid in self.whole_gangs.members(first.namespace, first.facts.group)]
         for queued in members:
             if queued.info.facts is not first.facts or queued.info.nominated_name() or queued.gate is not None:
                 return 0
-        if self.outcomes.assumptions.acts_after(first) or not cycle.has_room_for(first, len(members)):
+        if self.outcomes.assumptions.acts_after(first) or not cycle.all_copies_fit(first, len(members)):
             return 0
         for queued in members:
             self.queue.take(queued.info.uid)
@@ -81,10 +84,10 @@ cdef class Batches:
         return len(members)
 
     cpdef int set_timer(self) except -1:
-        """Plan the next flush of the queue.
+        """Set the timer for the next flush of the queue.
 
-        The flush of long unschedulable Pods is only a safety net, so it is a background timer, which does not keep a run from being idle.
-        So is the end of a back-off while the cluster has no node.
+        Flushing Pods that have been unschedulable for long is only a safety net, so it uses a background timer, which does not keep the
+        simulation from being idle. The end of a back-off also uses a background timer while the cluster has no node.
         """
         cdef int64_t deadline_ns = self.queue.deadline_ns()
         if deadline_ns < 0 and self.timer_ns < 0:

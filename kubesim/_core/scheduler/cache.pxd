@@ -1,3 +1,4 @@
+# Declarations for cache.pyx, the scheduler cache of bound and assumed Pods.
 cimport cython
 
 from kubesim._core.scheduler.pods cimport PodInfo
@@ -8,14 +9,14 @@ from kubesim._core.scheduler.residents cimport Residents
 cdef class Cache:
     cdef readonly object table
     cdef readonly dict pods     # bound and assumed, by uid
-    cdef readonly dict assumed  # the uids of the Pods whose binding the watch has not shown yet
-    cdef dict row_of            # of the table, by node name
-    cdef Residents residents
+    cdef readonly dict assumed  # as keys: the uids of the Pods whose binding the watch has not reported yet
+    cdef dict row_of            # node name -> row of the node table
+    cdef Residents residents    # the fast path for adding a Pod to a row and removing it
 
     cpdef int assume(self, PodInfo info, node_name) except -1
     cpdef int forget(self, PodInfo info) except -1
     cpdef PodInfo remove(self, uid)
     cdef int enter(self, PodInfo info) except -1
     cdef int leave(self, PodInfo info) except -1
-    cdef int show(self, PodInfo known, obj) except -1
-    cdef int replace(self, PodInfo known, PodInfo new) except -1
+    cdef int set_object(self, PodInfo cached, obj) except -1
+    cdef int replace(self, PodInfo cached, PodInfo new) except -1

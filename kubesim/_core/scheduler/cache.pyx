@@ -1,6 +1,6 @@
-"""The Pods that have a node: those that the watch has confirmed, and those assumed while their binding is under way.
+"""The scheduler cache: the Pods that the watch has reported on a node, and those that are assumed while their binding is under way.
 
-``assume`` comes before the binding, ``forget`` if that fails, and ``add`` or ``confirm`` when the watch shows the Pod on a node.
+Call ``assume`` before the binding, ``forget`` if the binding fails, and ``add`` or ``confirm`` when the watch reports the Pod on a node.
 Assumptions do not expire, as in upstream since 1.23. Upstream: pkg/scheduler/backend/cache (interface.go, cache.go).
 """
 
@@ -13,7 +13,7 @@ cdef dict NO_STATUS = {}
 
 @cython.final
 cdef class Cache:
-    """Bound and assumed Pods by uid, over a node table. Every operation is O(the Pod's resources and ports)."""
+    """Bound and assumed Pods by uid, kept in step with a node table. Every operation is O(the Pod's resources and ports)."""
 
     def __init__(self, table):
         self.table, self.row_of, self.residents = table, table.row_of, table.residents
@@ -27,7 +27,7 @@ cdef class Cache:
         return self.pods.get(uid)
 
     def latest(self, count):
-        """Return one Pod of each of the last ``count`` templates."""
+        """Return one Pod for each of the ``count`` distinct specs that were added last."""
         return list({info.facts: info for info in reversed(self.pods.values())}.values())[:count]
 
     def is_assumed(self, uid):
@@ -49,43 +49,43 @@ cdef class Cache:
         return 0
 
     def add(self, PodInfo info not None):
-        """The watch shows a Pod on its node: confirm it, move it, or add it. Raises AssertionError if it was added before."""
-        cdef PodInfo known = self.pods.get(info.uid)
-        if known is None:
+        """Confirm, move or add a Pod that the watch reports on a node. Raise AssertionError if it was added before."""
+        cdef PodInfo cached = self.pods.get(info.uid)
+        if cached is None:
             self.enter(info)
             return
         if info.uid not in self.assumed:
             raise AssertionError(f"pod {info.key} ({info.uid}) was added twice")
         del self.assumed[info.uid]
-        self.replace(known, info)
+        self.replace(cached, info)
 
     def confirm(self, obj):
         """Confirm an assumption if the watch shows the Pod with the assumed spec and node; return whether it does."""
         uid = obj["metadata"]["uid"]
         if uid not in self.assumed:
             return False
-        cdef PodInfo known = self.pods[uid]
-        if obj["spec"] != {**known.obj["spec"], "nodeName": known.node_name}:
+        cdef PodInfo cached = self.pods[uid]
+        if obj["spec"] != {**cached.obj["spec"], "nodeName": cached.node_name}:
             return False
         del self.assumed[uid]
-        self.show(known, obj)
+        self.set_object(cached, obj)
         return True
 
     def update(self, PodInfo info not None):
-        """The watch shows a new state of a confirmed Pod. Raises AssertionError if it was never added."""
-        cdef PodInfo known = self.pods.get(info.uid)
-        if known is None or info.uid in self.assumed:
+        """Store the new state of a confirmed Pod. Raise AssertionError if the Pod was never added."""
+        cdef PodInfo cached = self.pods.get(info.uid)
+        if cached is None or info.uid in self.assumed:
             raise AssertionError(f"pod {info.key} ({info.uid}) was updated before it was added")
-        self.replace(known, info)
+        self.replace(cached, info)
 
     cpdef PodInfo remove(self, uid):
         """Remove a confirmed or assumed Pod, and return it; None if it is unknown."""
-        cdef PodInfo known = self.pods.pop(uid, None)
-        if known is not None:
+        cdef PodInfo cached = self.pods.pop(uid, None)
+        if cached is not None:
             if self.assumed:
                 self.assumed.pop(uid, None)
-            self.leave(known)
-        return known
+            self.leave(cached)
+        return cached
 
     cdef int enter(self, PodInfo info) except -1:
         self.pods[info.uid] = info
@@ -96,26 +96,26 @@ cdef class Cache:
         return self.residents.enter(info, row)
 
     cdef int leave(self, PodInfo info) except -1:
-        if info.row < 0 or has_ports_or_volumes(info) or not self.residents.rows.alive_N[info.row]:  # the last Pod frees a dead row
+        if info.row < 0 or has_ports_or_volumes(info) or not self.residents.rows.alive_N[info.row]:  # a deleted node may free its row
             self.table.remove_pod(info)
             return 0
         return self.residents.leave(info)
 
-    cdef int show(self, PodInfo known, obj) except -1:
-        """Replace a Pod's object. The table counts the Pod again if a selector can see the difference."""
-        old, known._obj = known.obj, obj
+    cdef int set_object(self, PodInfo cached, obj) except -1:
+        """Replace a Pod's API object. Tell the node table if its start time, labels or deletion timestamp changed."""
+        old, cached._obj = cached.obj, obj
         before, after = old["metadata"], obj["metadata"]
         if (old.get("status") or NO_STATUS).get("startTime") != (obj.get("status") or NO_STATUS).get("startTime"):
-            self.table.start_log.append(known.row)
+            self.table.start_log.append(cached.row)
         if before.get("labels") is not after.get("labels") or before.get("deletionTimestamp") is not after.get("deletionTimestamp"):
-            self.table.regroup(known)
+            self.table.regroup(cached)
         return 0
 
-    cdef int replace(self, PodInfo known, PodInfo new) except -1:
-        """Replace a Pod's state. Its amounts are counted again only if its node or its facts differ."""
-        if known.facts is new.facts and known.node_name == new.node_name:
-            return self.show(known, new.obj)
-        self.leave(known)
+    cdef int replace(self, PodInfo cached, PodInfo new) except -1:
+        """Replace a Pod's state. Its requests are accounted again only if its node or its parsed spec (``facts``) changed."""
+        if cached.facts is new.facts and cached.node_name == new.node_name:
+            return self.set_object(cached, new.obj)
+        self.leave(cached)
         return self.enter(new)
 
     def check(self):

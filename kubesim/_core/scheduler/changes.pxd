@@ -1,3 +1,4 @@
+# Declarations for changes.pyx, which tracks the rows (nodes) of the node table that have changed.
 cimport cython
 from libc.stdint cimport int32_t, int64_t
 
@@ -16,19 +17,19 @@ cdef class ChangeLog:
 @cython.final
 cdef class RowChanges:
     cdef Rows rows
-    cdef list names                    # of the table; its length is the number of rows in use
-    cdef list logs, positions          # each followed log, and how far it was read
-    cdef bint follows_amounts
-    cdef int64_t amounts_position      # how far the changes of ``rows`` were read
-    cdef readonly int64_t clock
-    cdef readonly object changed_at_N
+    cdef list names                    # the node name of each row; its length is the number of rows in use
+    cdef list logs, positions          # the ChangeLogs that are read, and the read position in each
+    cdef bint tracks_amounts           # whether the ring buffer of changes in ``rows`` is read too
+    cdef int64_t amounts_position      # the read position in that ring buffer
+    cdef readonly int64_t clock        # a counter that advances with each batch of changes
+    cdef readonly object changed_at_N  # per row, the value of ``clock`` at its last change; 0 if it never changed
     cdef int64_t[::1] changed_at       # a view of ``changed_at_N``
     # The rows that ever changed form a linked list, the latest change first. -1 ends it.
     cdef Py_ssize_t newest
     cdef int32_t[::1] older_N, newer_N
 
     cpdef int follow(self) except -1
-    cdef int follow_amounts(self) except -1
+    cdef int read_amount_changes(self) except -1
     cdef int tick(self) except -1
     cdef int mark_all(self) except -1
-    cdef void stamp(self, Py_ssize_t row) noexcept
+    cdef void mark_row(self, Py_ssize_t row) noexcept

@@ -1,4 +1,7 @@
-"""Which rows of the node table changed, so that a cache recomputes only those. The reference is in tests/scheduler/test_backlog_search.py."""
+"""Track which rows of the node table have changed, so that caches recompute only those. Each row is one node.
+
+The reference implementation is in tests/scheduler/test_backlog_search.py.
+"""
 
 cimport cython
 from libc.stdint cimport int64_t
@@ -15,7 +18,10 @@ LOG_ENTRIES_MAX = ENTRIES_MAX
 
 @cython.final
 cdef class ChangeLog:
-    """Row numbers in the order of their changes. A reader keeps its position; if that is before ``start``, any row may have changed."""
+    """An append-only log of the numbers of changed rows.
+
+    Each reader stores its own position. If that position is before ``start``, entries were dropped and any row may have changed.
+    """
 
     def __cinit__(self):
         self.entries = []
@@ -29,12 +35,12 @@ cdef class ChangeLog:
         return 0
 
     def extend(self, rows):
-        """Add rows."""
+        """Append several rows."""
         for row in rows:
             self.append(row)
 
     def rewind(self, int64_t end):
-        """Drop the entries from a position on, after their changes were undone. They stay if a ``RowChanges`` has read one."""
+        """Drop the entries from position ``end`` on, after their changes were undone. Do nothing if a reader has seen any of them."""
         if end >= max(self.start, self.read_end):
             del self.entries[end - self.start :]
             self.end = end
@@ -46,30 +52,30 @@ cdef class ChangeLog:
 
 @cython.final
 cdef class RowChanges:
-    """A logical clock, and its value at the last change of each row.
+    """Merges change logs into the logical time (``clock``) at which each row last changed.
 
     Args:
         table: The node table.
         logs: The logs whose rows count as changed.
-        follows_amounts: Also follow each change of a node or its amounts, including those that a trial makes and undoes.
+        tracks_amounts: Also track every change of a node or its used resources, including changes that are tried and then undone.
     """
 
-    def __init__(self, table, logs, bint follows_amounts=False):
+    def __init__(self, table, logs, bint tracks_amounts=False):
         self.rows, self.names = table.rows, table.names
         self.logs = [<ChangeLog?> log for log in logs]
         self.positions = [-1] * len(self.logs)
-        self.follows_amounts, self.amounts_position = follows_amounts, -RING_SIZE - 1
+        self.tracks_amounts, self.amounts_position = tracks_amounts, -RING_SIZE - 1
         self.changed_at = self.changed_at_N = np.zeros(0, np.int64)
         self.older_N = self.newer_N = np.zeros(0, np.int32)
         self.newest = -1
 
     cpdef int follow(self) except -1:
-        """Read the logs. O(changes since the last call)."""
+        """Read the new entries of the logs. O(changes since the last call)."""
         cdef ChangeLog log
         cdef Py_ssize_t number, index
         cdef int64_t position
-        if self.follows_amounts and self.amounts_position != self.rows.position:
-            self.follow_amounts()
+        if self.tracks_amounts and self.amounts_position != self.rows.position:
+            self.read_amount_changes()
         for number in range(len(self.logs)):
             log, position = <ChangeLog> self.logs[number], self.positions[number]
             if position == log.end:
@@ -80,24 +86,25 @@ cdef class RowChanges:
                 continue
             self.tick()
             for index in range(position - log.start, len(log.entries)):
-                self.stamp(log.entries[index])
+                self.mark_row(log.entries[index])
         if self.changed_at.shape[0] != self.rows.count_N.shape[0]:
             self.tick()
         return 0
 
-    cdef int follow_amounts(self) except -1:
+    cdef int read_amount_changes(self) except -1:
+        """Read the ring buffer of changes in ``rows``. If it has overflowed, mark all rows as changed."""
         cdef int64_t index
         if self.rows.position - self.amounts_position > RING_SIZE:
             self.mark_all()
         else:
             self.tick()
             for index in range(self.amounts_position, self.rows.position):
-                self.stamp(self.rows.ring[index % RING_SIZE])
+                self.mark_row(self.rows.ring[index % RING_SIZE])
         self.amounts_position = self.rows.position
         return 0
 
     cdef int tick(self) except -1:
-        """Advance the clock, and grow with the table."""
+        """Advance the clock, and grow the arrays if the table has grown."""
         cdef Py_ssize_t missing = self.rows.count_N.shape[0] - self.changed_at.shape[0]
         if missing > 0:
             self.changed_at = self.changed_at_N = np.concatenate((self.changed_at_N, np.zeros(missing, np.int64)))
@@ -110,10 +117,10 @@ cdef class RowChanges:
         cdef Py_ssize_t row
         self.tick()
         for row in range(len(self.names) - 1, -1, -1):
-            self.stamp(row)
+            self.mark_row(row)
         return 0
 
-    cdef void stamp(self, Py_ssize_t row) noexcept:
+    cdef void mark_row(self, Py_ssize_t row) noexcept:
         """Record a change at the present clock, and move the row to the front of the list."""
         cdef bint is_listed = self.changed_at[row] != 0
         self.changed_at[row] = self.clock
@@ -129,13 +136,13 @@ cdef class RowChanges:
         self.newest = row
 
     def mark(self, rows):
-        """Record a change of these rows. Raises IndexError for one that the table lacks."""
+        """Record a change of these rows. Raise IndexError for a row that is outside the table."""
         cdef Py_ssize_t row
         self.tick()
         for row in rows:
             if not 0 <= row < self.changed_at.shape[0]:
                 raise IndexError(f"row {row} of {self.changed_at.shape[0]}")
-            self.stamp(row)
+            self.mark_row(row)
 
     def since(self, int64_t clock):
         """Return the rows that changed after a value of the clock, the latest first. O(these rows)."""

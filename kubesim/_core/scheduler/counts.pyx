@@ -1,9 +1,10 @@
-"""Sparse Pod counts per row, and their sums per topology domain.
+"""Pod counts per node, and their sums per topology domain (such as a zone), for Pod affinity and topology spread.
 
-``Counts`` takes memory for the rows that have a Pod, so thousands of small applications are cheap. A ``Topology`` is shared by all
-Pods with one topology key and node selector. A ``Tally`` is scratch space that joins the two for one cycle.
+``Counts`` is sparse: it takes memory only for the nodes that have a matching Pod, so thousands of small applications are cheap.
+A ``Topology`` maps nodes to domains, and is shared by all Pods with the same topology key and node selector.
+A ``DomainCounts`` is scratch space in which one scheduling cycle sums a ``Counts`` over a ``Topology``.
 
-Dimension key: N rows (the table's capacity), V values of a topology key.
+Dimension key: N rows of the node table (one per node, up to its capacity), V values of a topology key.
 """
 
 cimport cython
@@ -18,13 +19,13 @@ import numpy as np
 
 
 cdef class Counts:
-    """A count per row. ``size`` is the number of rows that have one; ``version`` moves with every change."""
+    """A sparse count per row. ``size`` is the number of rows with a nonzero count; ``version`` increases with every change."""
 
     def __dealloc__(self):
         PyMem_Free(self.entries)
 
     cdef Py_ssize_t find(self, Py_ssize_t row) noexcept:
-        """Where the row's entry is, or belongs."""
+        """Return the index at which the row's entry is, or would be inserted."""
         cdef Py_ssize_t middle, low = 0, high = self.size
         while low < high:
             middle = (low + high) // 2
@@ -36,9 +37,9 @@ cdef class Counts:
 
     cpdef int add(self, int32_t row, int32_t count) except -1:
         """Change the count of a row. Raises ValueError if that would make it negative."""
-        cdef Py_ssize_t place = self.find(row)
-        cdef bint is_new = place == self.size or self.entries[place].row != row
-        if row < 0 or count + (0 if is_new else self.entries[place].count) < 0:
+        cdef Py_ssize_t position = self.find(row)
+        cdef bint is_new = position == self.size or self.entries[position].row != row
+        if row < 0 or count + (0 if is_new else self.entries[position].count) < 0:
             raise ValueError(f"row {row}: cannot add {count}")
         if is_new:
             if self.size == self.capacity:
@@ -46,48 +47,48 @@ cdef class Counts:
                 if not grown:
                     raise MemoryError()
                 self.entries, self.capacity = <Entry *> grown, 2 * self.capacity + 4
-            memmove(self.entries + place + 1, self.entries + place, (self.size - place) * sizeof(Entry))
-            self.entries[place] = Entry(row, 0)
+            memmove(self.entries + position + 1, self.entries + position, (self.size - position) * sizeof(Entry))
+            self.entries[position] = Entry(row, 0)
             self.size += 1
-        self.entries[place].count += count
-        if self.entries[place].count == 0:
+        self.entries[position].count += count
+        if self.entries[position].count == 0:
             self.size -= 1
-            memmove(self.entries + place, self.entries + place + 1, (self.size - place) * sizeof(Entry))
+            memmove(self.entries + position, self.entries + position + 1, (self.size - position) * sizeof(Entry))
         self.last = Entry(row, count)
         self.version += 1
         return 0
 
     def add_all(self, Counts other not None):
-        """Add the counts of another."""
+        """Add all counts of ``other`` to these."""
         cdef Py_ssize_t index
         for index in range(other.size):
             self.add(other.entries[index].row, other.entries[index].count)
 
     def at(self, Py_ssize_t row):
-        """The count of a row."""
-        cdef Py_ssize_t place = self.find(row)
-        return self.entries[place].count if place < self.size and self.entries[place].row == row else 0
+        """Return the count of a row."""
+        cdef Py_ssize_t position = self.find(row)
+        return self.entries[position].count if position < self.size and self.entries[position].row == row else 0
 
     def dense(self, Py_ssize_t row_count):
-        """The counts as a new int64 array."""
+        """Return the counts of all rows as a new int64 array."""
         cdef Py_ssize_t index
-        self.expect_rows(row_count)
+        self.check_row_count(row_count)
         array = np.zeros(row_count, np.int64)
         cdef int64_t[::1] count_N = array
         for index in range(self.size):
             count_N[self.entries[index].row] = self.entries[index].count
         return array
 
-    cdef int expect_rows(self, Py_ssize_t capacity) except -1:
+    cdef int check_row_count(self, Py_ssize_t capacity) except -1:
         if self.size and self.entries[self.size - 1].row >= capacity:
             raise IndexError(f"row {self.entries[self.size - 1].row} of {capacity}")
         return 0
 
 
-# These three refer only to values and to counters, so the garbage collector need not visit them.
+# The next three classes cannot be part of a reference cycle, so the garbage collector need not track them.
 @cython.no_gc
 cdef class Counter(Counts):
-    """The Pods per row that match one question."""
+    """The number of Pods per row that match one ``PodQuery``."""
 
     cdef readonly object question
 
@@ -97,7 +98,7 @@ cdef class Counter(Counts):
 
 @cython.no_gc
 cdef class Carrier(Counts):
-    """The Pods per row that carry one affinity term."""
+    """The number of Pods per row whose spec contains one particular affinity or anti-affinity term."""
 
     cdef readonly object term
 
@@ -107,41 +108,41 @@ cdef class Carrier(Counts):
 
 @cython.no_gc
 cdef class PodGroup(Counts):
-    """The Pods per row that no selector can tell apart, and the counters that count them."""
+    """The number of Pods per row that look the same to every selector. ``counters`` has the queries that match them."""
 
     def __cinit__(self):
         self.counters = ()
 
 
 cdef class Topology:
-    """The domains of one topology key, as of now.
+    """A snapshot of which rows belong to which domain of one topology key.
 
     Args:
         ids_N: the domain of each row.
         counted_N: bool, the rows whose Pods count.
-        labelled_N: bool, the rows that have the key; None when all nodes do.
+        has_key_N: bool, the rows that have the key; None when all nodes do.
     """
 
-    def __cinit__(self, ids_N, counted_N, labelled_N):
+    def __cinit__(self, ids_N, counted_N, has_key_N):
         self.ids_N, self.counted_N = ids_N.astype(np.int32), counted_N.astype(np.uint8)
         sort_members(self)
-        if labelled_N is not None:
-            self.labelled = Column(len(ids_N))
-            self.labelled.array[:] = labelled_N
+        if has_key_N is not None:
+            self.has_key = Column(len(ids_N))
+            self.has_key.array[:] = has_key_N
 
     cdef void add_to(self, double *values, Py_ssize_t domain, double amount) noexcept:
-        """Add to the values of a domain's rows."""
-        cdef Py_ssize_t place
+        """Add ``amount`` to ``values[row]`` for each row of a domain."""
+        cdef Py_ssize_t position
         cdef const int32_t *members = &self.members_N[0]
-        for place in range(self.starts_V[domain], self.starts_V[domain + 1]):
-            values[members[place]] += amount
+        for position in range(self.starts_V[domain], self.starts_V[domain + 1]):
+            values[members[position]] += amount
 
     cdef Py_ssize_t domains_among(self, const double *totals) noexcept:
-        """How many domains have a row with a finite total."""
-        cdef Py_ssize_t domain, place, count = 0
+        """Return how many domains have a feasible row, which is a row whose total score is not -inf."""
+        cdef Py_ssize_t domain, position, count = 0
         for domain in range(self.value_count):
-            for place in range(self.starts_V[domain], self.starts_V[domain + 1]):
-                if totals[self.members_N[place]] > -INFINITY:
+            for position in range(self.starts_V[domain], self.starts_V[domain + 1]):
+                if totals[self.members_N[position]] > -INFINITY:
                     count += 1
                     break
         return count
@@ -150,7 +151,7 @@ cdef class Topology:
 cdef int sort_members(Topology topology) except -1:
     """Group the rows by domain with a counting sort, and count the domains."""
     cdef const int32_t[::1] ids_N = topology.ids_N
-    cdef Py_ssize_t row, domain, place, value_count = 0, size_max = 0, row_count = ids_N.shape[0]
+    cdef Py_ssize_t row, domain, position, value_count = 0, size_max = 0, row_count = ids_N.shape[0]
     if topology.counted_N.shape[0] != row_count:
         raise ValueError(f"counted_N: {topology.counted_N.shape[0]} rows for {row_count}")
     for row in range(row_count):
@@ -167,16 +168,16 @@ cdef int sort_members(Topology topology) except -1:
         starts_V[ids_N[row]] -= 1
         members_N[starts_V[ids_N[row]]] = row
     for domain in range(value_count):
-        for place in range(starts_V[domain], starts_V[domain + 1]):
-            if topology.counted_N[members_N[place]]:
+        for position in range(starts_V[domain], starts_V[domain + 1]):
+            if topology.counted_N[members_N[position]]:
                 topology.domain_count += 1
                 break
     topology.starts_V, topology.members_N, topology.value_count, topology.is_per_row = starts_V, members_N, value_count, size_max == 1
     return 0
 
 
-cdef class Tally:
-    """The counts of the last ``load``, summed per domain."""
+cdef class DomainCounts:
+    """Pod counts summed per topology domain. ``load`` fills it."""
 
     def __cinit__(self, Py_ssize_t capacity):
         self.column = Column(capacity)
@@ -184,19 +185,22 @@ cdef class Tally:
         self.count_V = np.zeros(capacity, np.int32)
 
     cdef int load(self, Counts counts, Topology topology) except -1:
-        """O(rows with a count); at most O(rows of one domain) for the same arguments with one Pod more."""
+        """Sum ``counts`` per domain of ``topology``. O(rows with a count).
+
+        If the arguments are those of the last call and only one Pod was added since, just that Pod's domain is updated.
+        """
         cdef Py_ssize_t index
         cdef int64_t changes = counts.version - self.version if counts is self.counts and topology is self.topology else -1
-        counts.expect_rows(self.occupied.shape[0])
+        counts.check_row_count(self.occupied.shape[0])
         if changes == 1 and counts.last.count > 0:
-            self.enter(counts.last)
+            self.add_entry(counts.last)
         elif changes != 0:
             self.clear()
             if self.count_V.shape[0] < topology.value_count:
                 self.count_V = np.zeros(topology.value_count, np.int32)
             self.counts, self.topology = counts, topology
             for index in range(counts.size):
-                self.enter(counts.entries[index])
+                self.add_entry(counts.entries[index])
         self.version = counts.version
         return 0
 
@@ -207,7 +211,7 @@ cdef class Tally:
             self.count_V[self.occupied[index]] = 0
         self.occupied_count = 0
 
-    cdef void enter(self, Entry entry) noexcept:
+    cdef void add_entry(self, Entry entry) noexcept:
         cdef int32_t domain = self.topology.ids_N[entry.row]
         if self.topology.counted_N[entry.row]:
             if self.count_V[domain] == 0:
@@ -218,7 +222,7 @@ cdef class Tally:
                 self.topology.add_to(self.column.values, domain, entry.count)
 
     cdef const double *dense(self) noexcept:
-        """For each row, the count of its domain."""
+        """Return an array with, for each row, the count of the row's domain."""
         cdef Py_ssize_t index
         if not self.is_dense:
             self.is_dense = True
@@ -228,7 +232,7 @@ cdef class Tally:
         return self.column.values
 
     cdef int64_t minimum(self) noexcept:
-        """The lowest count of the domains that have a counted row."""
+        """Return the lowest count among the domains that have a row whose Pods count."""
         cdef Py_ssize_t index
         if self.occupied_count == 0 or self.occupied_count < self.topology.domain_count:
             return 0

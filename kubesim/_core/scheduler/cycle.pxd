@@ -1,3 +1,4 @@
+# Declarations for cycle.pyx, the compiled scheduling cycle. A Pod's node rules are its node selector, node affinity and tolerations.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -10,20 +11,20 @@ from kubesim._core.scheduler.room cimport Rooms
 
 @cython.final
 cdef class CompiledCycle:
-    cdef object source           # describes the profile: a ``CycleSource``
+    cdef object source     # a ``CycleSource``, which describes the scheduler profile
     cdef object table, objects
-    cdef dict carriers           # the affinity terms of the Pods on the nodes
+    cdef dict pod_terms    # the affinity terms of the Pods that are on nodes
     cdef Rooms rooms
-    cdef GpuColumns gpus         # None unless the profile filters by shared GPUs
-    cdef object post_filter      # a ``PostFilter``; None until the first rejection
+    cdef GpuColumns gpus   # None unless the profile filters by shared GPUs
+    cdef object post_filter  # a ``PostFilter``; None until the first rejection
     cdef ChangeLog node_log
-    cdef dict rule_sets          # by the address of the node rules, which each entry keeps alive
-    cdef int64_t nodes_seen      # the position in ``node_log`` for which they hold
-    cdef Py_ssize_t capacity     # of the table, likewise
-    cdef list recent_fits        # a ``NodeFits`` or None for each hash of a request
+    cdef dict rule_sets    # address of the node rules -> ``CachedRules``; the entry keeps the rules alive so that the address is not reused
+    cdef int64_t nodes_version  # the position in ``node_log`` for which ``rule_sets`` is valid
+    cdef Py_ssize_t capacity  # the capacity of the node table for which ``rule_sets`` is valid
+    cdef list recent_fits  # a hash table of ``NodeFits`` (or None) by request; a collision replaces the entry
 
     cpdef Py_ssize_t choose(self, PodInfo info) except -3
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3
     cpdef Failure reject(self, PodInfo info)
     cdef Py_ssize_t decide(self, PodInfo info) except -3
-    cdef bint has_room_for(self, PodInfo info, int64_t copies) except -1
+    cdef bint all_copies_fit(self, PodInfo info, int64_t copies) except -1

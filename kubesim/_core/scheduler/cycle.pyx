@@ -1,7 +1,9 @@
-"""The scheduling cycle of a *simple* Pod: one that only node rules, amounts, shared GPUs and nominated Pods keep off a node.
+"""The compiled scheduling cycle: choose a node for a Pod, or build its failure message and select its preemption victims.
 
-It chooses a node, or words the rejection and selects the victims. It changes nothing; ``outcomes.pyx`` acts on its answers.
-Each method leaves any other Pod to the Python cycle. The reference is ``SchedulingEngine.decide`` without ``brief``.
+It handles only *simple* Pods, whose feasibility depends on nothing but their *node rules* (node selector, node affinity and tolerations),
+resource requests, shared GPUs and the Pods nominated to a node. For any other Pod the methods return UNDECIDED or None, and the caller
+runs the Python cycle. Nothing here changes the cluster; ``outcomes.pyx`` acts on the results. A row is a node's index in the node table.
+The reference implementation is ``SchedulingEngine.decide`` without ``brief``.
 """
 
 cimport cython
@@ -10,7 +12,7 @@ from libc.stdint cimport int64_t, uint32_t
 
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.scheduler.failure cimport Failure
-from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, CLOSED_BIT, TOO_SMALL_BIT, NodeFits, reasons_on
+from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, EXCLUDED_BIT, TOO_SMALL_BIT, NodeFits, filter_reasons
 from kubesim._core.scheduler.gpus cimport GpuColumns
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
 from kubesim._core.scheduler.placement cimport Demand, Rows
@@ -30,7 +32,7 @@ cdef enum:
 
 @cython.final
 cdef class GpuFilter(Step):
-    """Closes the rows on which no GPU has room for ``need``."""
+    """Rejects the rows whose GPUs cannot provide ``need``, which is in thousandths of a GPU."""
 
     cdef GpuColumns gpus
     cdef int64_t need
@@ -42,7 +44,7 @@ cdef class GpuFilter(Step):
 
     cdef bint prepare_blocks(self, Scan scan) except -1:
         self.gpus.sync()
-        scan.expect_rows(self.gpus.largest_N.shape[0])
+        scan.check_row_count(self.gpus.largest_N.shape[0])
         return True
 
     cdef int apply_to_block(self, Scan scan, Py_ssize_t start) except -1:
@@ -52,7 +54,10 @@ cdef class GpuFilter(Step):
 
 @cython.final
 cdef class FixedPlan:
-    """The steps of a cycle, for all Pods with one set of node rules. ``later`` are the sampling, if ``samples``, and the scores."""
+    """The filter and score steps that all Pods with the same node rules share.
+
+    ``later`` has the steps that run after the filters: node sampling (only if ``samples`` is true), and then the scores.
+    """
 
     cdef readonly Scan scan
     cdef readonly tuple filters, later
@@ -67,92 +72,92 @@ cdef class PostFilter:
     """The built-in PostFilter plugins of a profile.
 
     Args:
-        before: The messages of the plugins before DefaultPreemption, or of all without it.
-        after: Those of the plugins after it.
+        before: The messages of the plugins that run before DefaultPreemption, or of all plugins if it is disabled.
+        after: The messages of the plugins that run after DefaultPreemption.
         preemption: The ``DefaultPreemption``, or None.
-        stream: Draws the node at which preemption begins its search; without it, the first.
+        stream: The random stream that picks the node at which preemption starts its search. With None, it starts at the first node.
     """
 
     cdef tuple before, after
     cdef object preemption
     cdef Evictable evictable
     cdef Stream stream
-    cdef int64_t percentage, absolute  # the candidates that are enough: this share of the nodes, and at least so many
+    cdef int64_t percentage, absolute  # upstream's minCandidateNodesPercentage and minCandidateNodesAbsolute
 
     def __init__(self, tuple before not None, tuple after not None, preemption, Stream stream):
         self.before, self.after, self.preemption, self.stream = before, after, preemption, stream
         if preemption is not None:
             self.evictable, self.percentage, self.absolute = preemption.evictable, preemption.percentage, preemption.absolute
 
-    cdef str message(self, str of_preemption):
-        return ", ".join(self.before if of_preemption is None else (*self.before, f"preemption: {of_preemption}", *self.after))
+    cdef str message(self, str preemption_message):
+        return ", ".join(self.before if preemption_message is None else (*self.before, f"preemption: {preemption_message}", *self.after))
 
 
 @cython.final
-cdef class RuleSet:
-    """What the cycle knows about one set of node rules, until a node changes. Each part is fetched when it is first needed."""
+cdef class CachedRules:
+    """What is cached for one set of node rules, until a node changes. Each field is computed when it is first needed."""
 
     cdef object rules
-    cdef bint has_plan, has_mask
-    cdef FixedPlan plan  # None if the scores depend on more than the rules
-    cdef Mask mask       # the nodes that the rules allow; None if the profile has other filters
-    cdef Wording wording
+    cdef bint has_plan, has_mask  # whether the field was computed; it may still be None
+    cdef FixedPlan plan           # None if the scores depend on more than the rules
+    cdef Mask mask                # the nodes that the rules allow; None if the profile has other filters
+    cdef Wording messages
 
 
 @cython.final
 cdef class CompiledCycle:
-    """The cycle of one profile.
+    """The compiled scheduling cycle of one scheduler profile.
 
     Args:
         source: Describes the profile; see ``CycleSource``.
-        rooms: The rooms of the node table.
-        objects: The other API objects.
+        availability: The resources that are available on each node.
+        objects: The scheduler's cache of API objects other than Pods and Nodes.
         filters_gpus: Whether the profile has GpuDevices.
     """
 
     def __init__(self, source, Rooms rooms not None, objects, bint filters_gpus):
         self.source, self.rooms, self.table, self.objects = source, rooms, rooms.table, objects
-        self.carriers, self.node_log = self.table.index_of_pods.carriers, self.table.node_log
+        self.pod_terms, self.node_log = self.table.index_of_pods.carriers, self.table.node_log
         self.rule_sets = {}
         if filters_gpus:
             self.gpus = rooms.gpus = self.table.gpus
 
     cdef Py_ssize_t decide(self, PodInfo info) except -3:
-        """``choose``, but a Pod takes its nominated node if it fits there."""
+        """Return the Pod's nominated row if the Pod fits there, and otherwise the result of ``choose``."""
         node_name = info.nominated_name()
         cdef Py_ssize_t row = self.rooms.nominator.row_of.get(node_name, NO_ROW) if node_name else NO_ROW
-        cdef int answer = False if row == NO_ROW else self.fits(info, row)
-        if answer == UNDECIDED:
+        cdef int fits_nominated = False if row == NO_ROW else self.fits(info, row)
+        if fits_nominated == UNDECIDED:
             return UNDECIDED
-        return row if answer else self.choose(info)
+        return row if fits_nominated else self.choose(info)
 
     cpdef Py_ssize_t choose(self, PodInfo info) except -3:
-        """Return the best row, NO_ROW or UNDECIDED."""
-        cdef RuleSet rules = rule_set(self, info)
-        cdef FixedPlan plan = None if rules is None else plan_of(self, rules, info)
+        """Return the best row, NO_ROW if the Pod fits nowhere, or UNDECIDED if the Python cycle must decide."""
+        cdef CachedRules rules = cached_rules(self, info)
+        cdef FixedPlan plan = None if rules is None else plan_for(self, rules, info)
         if plan is None:
             return UNDECIDED
-        cdef NodeFits fits = fits_of(self, rules, info, len(self.rooms.nominator) > 0)
+        cdef NodeFits fits = node_fits_for(self, rules, info, len(self.rooms.nominator) > 0)
         if fits is not None and not fits.feasible_count and not plan.samples:
             return NO_ROW
-        cdef tuple filters = filters_of(self, plan, fits, info)
+        cdef tuple filters = filter_steps(self, plan, fits, info)
         return UNDECIDED if filters is None else plan.scan.choose(info.facts.demand, filters, plan.later)
 
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:
-        """Return whether one row takes the Pod, beside the Pods that are nominated to it, or UNDECIDED."""
-        cdef RuleSet rules = rule_set(self, info)
+        """Return whether the Pod fits on one row together with the Pods that are nominated to it, or UNDECIDED."""
+        cdef CachedRules rules = cached_rules(self, info)
         cdef Demand demand = None if rules is None else fitted(self, rules, info)
         if demand is None:
             return UNDECIDED
         if row < 0 or not rules.mask.allows(row):
             return False
         cdef int64_t need = gpu_need(self, info)
-        return not reasons_on(self.rooms, self.rooms.at(info.facts.priority, info.uid), row, demand, need)
+        return not filter_reasons(self.rooms, self.rooms.for_priority(info.facts.priority, info.uid), row, demand, need)
 
     def filter_step(self, PodInfo info not None):
         """Return all filters and nominations as one step, valid until the next call; None for a Pod that is not simple."""
-        cdef RuleSet rules = rule_set(self, info)
-        return None if rules is None else fits_of(self, rules, info, True)
+        cdef CachedRules rules = cached_rules(self, info)
+        return None if rules is None else node_fits_for(self, rules, info, True)
 
     def feasible(self, PodInfo info not None):
         """Return whether each row in use can take the Pod, as a bool array; None for a Pod that is not simple."""
@@ -166,11 +171,13 @@ cdef class CompiledCycle:
             flags_N[row] = row < scan.size and scan.totals.values[row] > -INFINITY
         return feasible_N
 
-    cdef bint has_room_for(self, PodInfo info, int64_t copies) except -1:
-        """Whether ``choose`` is sure to place so many copies of a Pod, one after the other."""
+    cdef bint all_copies_fit(self, PodInfo info, int64_t copies) except -1:
+        """Return whether ``choose`` is certain to find a node for ``copies`` such Pods, scheduled one after the other."""
         cdef Scan scan = None if len(self.rooms.nominator) or gpu_need(self, info) else filtered_scan(self, info)
         cdef Py_ssize_t row
-        for row in range(0 if scan is None else scan.size):
+        if scan is None:
+            return False
+        for row in range(scan.size):
             if scan.totals.values[row] > -INFINITY:
                 copies -= copies_on(self.rooms.rows, row, info.facts.demand)
                 if copies <= 0:
@@ -178,22 +185,22 @@ cdef class CompiledCycle:
         return False
 
     cpdef Failure reject(self, PodInfo info):
-        """Word the failure of a Pod that fits on no node, and select its victims; None for a Pod that is not simple."""
-        cdef RuleSet rules = rule_set(self, info)
-        cdef NodeFits fits = None if rules is None else fits_of(self, rules, info, True)
+        """Return the ``Failure`` of a Pod that fits on no node, with its message and victims; None if the Python cycle must do so."""
+        cdef CachedRules rules = cached_rules(self, info)
+        cdef NodeFits fits = None if rules is None else node_fits_for(self, rules, info, True)
         if fits is None or fits.feasible_count:
             return None
-        if rules.wording is None:
-            rules.wording = self.source.wording(info)
-        if not rules.wording.node_count:
+        if rules.messages is None:
+            rules.messages = self.source.wording(info)
+        if not rules.messages.node_count:
             return None
         cdef Failure failure = Failure.__new__(Failure)
-        failure.plugins, failure.reasons, failure.victims = rules.wording.plugins(fits), rules.wording.reasons(fits), ()
-        failure.lacks_room = not fits.gpu_need and not fits.counts[CANDIDATE_BIT]
-        failure.post_filter_message = run_post_filter(self, info, fits, rules.wording, failure)
+        failure.plugins, failure.reasons, failure.victims = rules.messages.plugins(fits), rules.messages.reasons(fits), ()
+        failure.lacks_resources = not fits.gpu_need and not fits.counts[CANDIDATE_BIT]
+        failure.post_filter_message = run_post_filter(self, info, fits, rules.messages, failure)
         if failure.post_filter_message is None:
             return None
-        failure.message = rules.wording.filters_message(fits)
+        failure.message = rules.messages.filters_message(fits)
         if failure.post_filter_message:
             failure.message = f"{failure.message} {failure.post_filter_message}"
         return failure
@@ -202,26 +209,31 @@ cdef class CompiledCycle:
 # ---- what is cached for node rules and for requests ----------------------------------------------------------------------------
 
 
-cdef RuleSet rule_set(CompiledCycle cycle, PodInfo info):
-    """None for a Pod that has ports, volumes, devices or constraints, or that the affinity terms of others may concern."""
-    if info.facts.features or cycle.carriers or info.node_name:
+cdef CachedRules cached_rules(CompiledCycle cycle, PodInfo info):
+    """Return the cache entry for a Pod's node rules.
+
+    Return None if the Pod has a node name, host ports, volumes, devices or constraints, or if any Pod on a node has affinity terms.
+    """
+    if info.facts.features or cycle.pod_terms or info.node_name:
         return None
     if info.facts.demand is None:
         cycle.table.demand(info.facts)
     cdef Py_ssize_t capacity = cycle.rooms.rows.count_N.shape[0]
-    if cycle.nodes_seen != cycle.node_log.end or cycle.capacity != capacity or len(cycle.rule_sets) > RULE_SETS_MAX:
-        cycle.nodes_seen, cycle.capacity = cycle.node_log.end, capacity
+    if cycle.nodes_version != cycle.node_log.end or cycle.capacity != capacity or len(cycle.rule_sets) > RULE_SETS_MAX:
+        cycle.nodes_version, cycle.capacity = cycle.node_log.end, capacity
         cycle.rule_sets.clear()
     key = <size_t> <void *> info.facts.node_rules
-    cdef RuleSet rules = cycle.rule_sets.get(key)
+    cdef CachedRules rules = cycle.rule_sets.get(key)
     if rules is None:
-        rules = cycle.rule_sets[key] = RuleSet.__new__(RuleSet)
+        rules = cycle.rule_sets[key] = CachedRules.__new__(CachedRules)
         rules.rules = info.facts.node_rules
     return rules
 
 
-cdef FixedPlan plan_of(CompiledCycle cycle, RuleSet rules, PodInfo info):
-    if cycle.objects.signature_version or cycle.table.has_images:  # a Service or an owner may spread the Pod, or an image attract it
+cdef FixedPlan plan_for(CompiledCycle cycle, CachedRules rules, PodInfo info):
+    """Return the steps for a Pod, or None if its scores depend on more than its node rules."""
+    # Services and controllers add default spread constraints, and images on the nodes add an ImageLocality score.
+    if cycle.objects.signature_version or cycle.table.has_images:
         return None
     if not rules.has_plan:
         rules.plan, rules.has_plan = cycle.source.fixed_plan(info), True
@@ -232,8 +244,8 @@ cdef inline int64_t gpu_need(CompiledCycle cycle, PodInfo info) except -1:
     return 0 if cycle.gpus is None else cycle.gpus.need(info)
 
 
-cdef Demand fitted(CompiledCycle cycle, RuleSet rules, PodInfo info):
-    """The amounts that must fit; None unless they and ``rules.mask`` decide."""
+cdef Demand fitted(CompiledCycle cycle, CachedRules rules, PodInfo info):
+    """Return the requests that must fit on a node, or None if these requests and ``rules.mask`` do not suffice to filter the nodes."""
     if not rules.has_mask:
         rules.mask, rules.has_mask = cycle.source.mask(info), True
     if rules.mask is None:
@@ -246,9 +258,12 @@ cdef Demand fitted(CompiledCycle cycle, RuleSet rules, PodInfo info):
     return demand if demand.size <= AMOUNTS_MAX else None
 
 
-cdef NodeFits fits_of(CompiledCycle cycle, RuleSet rules, PodInfo info, bint is_needed):
-    """The current verdicts for a Pod; None if it is not simple. Unless ``is_needed``, also None if they are not cached."""
-    if cycle.recent_fits is None and not is_needed:
+cdef NodeFits node_fits_for(CompiledCycle cycle, CachedRules rules, PodInfo info, bint must_compute):
+    """Return the up-to-date filter results of a Pod on all nodes, or None if the Pod is not simple.
+
+    Unless ``must_compute`` is true, also return None if no results are cached for the Pod's request.
+    """
+    if cycle.recent_fits is None and not must_compute:
         return None
     cdef Demand demand = fitted(cycle, rules, info)
     if demand is None:
@@ -257,20 +272,20 @@ cdef NodeFits fits_of(CompiledCycle cycle, RuleSet rules, PodInfo info, bint is_
         cycle.recent_fits, cycle.post_filter = [None] * RECENT_FITS, cycle.source.post_filter()
     cdef int64_t need = gpu_need(cycle, info), priority = info.facts.priority
     cdef bint preempts = (<PostFilter?> cycle.post_filter).preemption is not None and info.facts.preemption_policy != "Never"
-    cdef size_t place = (demand.fingerprint() ^ <uint32_t> priority ^ <size_t> <void *> rules.mask) % RECENT_FITS
-    cdef NodeFits fits = <NodeFits> cycle.recent_fits[place]
-    if fits is None or not fits.serves(rules.mask, demand, priority, need, preempts):
-        if not is_needed:
+    cdef size_t bucket = (demand.fingerprint() ^ <uint32_t> priority ^ <size_t> <void *> rules.mask) % RECENT_FITS
+    cdef NodeFits fits = <NodeFits> cycle.recent_fits[bucket]
+    if fits is None or not fits.matches(rules.mask, demand, priority, need, preempts):
+        if not must_compute:
             return None
         if fits is None:
-            fits = cycle.recent_fits[place] = NodeFits.__new__(NodeFits)
+            fits = cycle.recent_fits[bucket] = NodeFits.__new__(NodeFits)
         fits.reset(rules.mask, demand, priority, need, preempts)
-    fits.refresh(cycle.rooms, cycle.rooms.at(priority, info.uid))
+    fits.refresh(cycle.rooms, cycle.rooms.for_priority(priority, info.uid))
     return fits
 
 
-cdef tuple filters_of(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInfo info):
-    """The steps that close a Pod's infeasible rows, beside the resource pass; None if nominated Pods need ``fits``, which is None."""
+cdef tuple filter_steps(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInfo info):
+    """Return the filter steps that run after the resource pass. Return None if nominated Pods exist and ``fits`` is None."""
     if len(cycle.rooms.nominator):
         return None if fits is None else (fits,)
     cdef int64_t need = gpu_need(cycle, info)
@@ -282,13 +297,13 @@ cdef tuple filters_of(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInf
 
 
 cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
-    """The scan, with the Pod's infeasible rows closed; None if it has no fixed plan."""
-    cdef RuleSet rules = rule_set(cycle, info)
-    cdef FixedPlan plan = None if rules is None else plan_of(cycle, rules, info)
+    """Run all filters for a Pod, and return the ``Scan`` that has the result. Return None if the Pod has no ``FixedPlan``."""
+    cdef CachedRules rules = cached_rules(cycle, info)
+    cdef FixedPlan plan = None if rules is None else plan_for(cycle, rules, info)
     if plan is None:
         return None
-    cdef NodeFits fits = fits_of(cycle, rules, info, True) if len(cycle.rooms.nominator) else None
-    cdef tuple filters = filters_of(cycle, plan, fits, info)
+    cdef NodeFits fits = node_fits_for(cycle, rules, info, True) if len(cycle.rooms.nominator) else None
+    cdef tuple filters = filter_steps(cycle, plan, fits, info)
     if filters is None or not plan.scan.start(info.facts.demand, info.facts.demand):
         return None
     plan.scan.apply(filters)
@@ -296,6 +311,7 @@ cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
 
 
 cdef int64_t copies_on(Rows rows, Py_ssize_t row, Demand demand) noexcept:
+    """Return how many Pods with this demand fit on a row."""
     cdef int64_t count = rows.count_max_N[row] - rows.count_N[row]
     cdef Py_ssize_t index, column
     for index in range(demand.size):
@@ -307,8 +323,8 @@ cdef int64_t copies_on(Rows rows, Py_ssize_t row, Demand demand) noexcept:
 # ---- PostFilter ----------------------------------------------------------------------------------------------------------------
 
 
-cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Wording wording, Failure failure):
-    """Set the failure's nomination and victims, and return PostFilter's message; None leaves the Pod to the Python cycle."""
+cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Wording messages, Failure failure):
+    """Set the failure's nomination and victims, and return PostFilter's message; None if the Python cycle must handle the Pod."""
     cdef PostFilter post_filter = cycle.post_filter
     if post_filter.preemption is None:
         return post_filter.message(None)
@@ -318,31 +334,32 @@ cdef str run_post_filter(CompiledCycle cycle, PodInfo info, NodeFits fits, Wordi
         return post_filter.message("not eligible due to a terminating pod on the nominated node.")
     if not fits.counts[CANDIDATE_BIT]:
         failure.nominated = ""
-        return post_filter.message(wording.preemption_message(fits))
+        return post_filter.message(messages.preemption_message(fits))
     select_victims(cycle.rooms, post_filter, info, fits, failure)
     return "" if failure.victims else None
 
 
 cdef bint awaits_victims(CompiledCycle cycle, PodInfo info, NodeFits fits) except -1:
-    """Whether the Pod's nominated node may still take it, and one of its victims is terminating there."""
+    """Return whether the Pod could still fit on its nominated node, and one of its victims is terminating there."""
     node_name = info.nominated_name()
     cdef Py_ssize_t row = cycle.rooms.nominator.row_of.get(node_name, -1) if node_name else -1
-    if row < 0 or fits.verdict_N[row] >> CLOSED_BIT & 1 or fits.verdict_N[row] >> TOO_SMALL_BIT & 1:
+    if row < 0 or fits.verdict_N[row] >> EXCLUDED_BIT & 1 or fits.verdict_N[row] >> TOO_SMALL_BIT & 1:
         return False
     return (<PostFilter> cycle.post_filter).preemption.awaits_victims(info, row)
 
 
 cdef int select_victims(Rooms rooms, PostFilter post_filter, PodInfo info, NodeFits fits, Failure failure) except -1:
+    """Choose the best node for preemption, and store it and its victims in ``failure``. There must be a candidate node."""
     cdef Py_ssize_t resolvable_count = fits.resolvable_count(), start = 0
     cdef Py_ssize_t wanted = max(resolvable_count * post_filter.percentage // 100, post_filter.absolute)
     if post_filter.stream is not None and resolvable_count > wanted:
         start = fits.resolvable_row(post_filter.stream.draw_below(resolvable_count))
-    cdef Room room = rooms.at(fits.priority, info.uid)
+    cdef Room available = rooms.for_priority(fits.priority, info.uid)
     cdef Evictable evictable = post_filter.evictable
-    cdef Reprieve reprieve = Reprieve(rooms, fits.demand, fits.gpu_need)
-    cdef Py_ssize_t row = fits.best_candidate(evictable, room, reprieve, start, wanted)
-    cdef Lineup lineup = evictable.lineup(evictable.below(fits.priority), row, fits.priority)
-    rooms.update(room, row)
-    failure.victims = reprieve.victims_in(lineup, &room.room_N2W[row, PREEMPTED_PLANE, 0])
-    failure.nominated, failure.violation_count = lineup.node_name, fits.measures_N[row].violations
+    cdef Reprieve selector = Reprieve(rooms, fits.demand, fits.gpu_need)
+    cdef Py_ssize_t row = fits.best_candidate(evictable, available, selector, start, wanted)
+    cdef Lineup node_pods = evictable.pods_on(evictable.for_priority(fits.priority), row, fits.priority)
+    rooms.update(available, row)
+    failure.victims = selector.victims_in(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0])
+    failure.nominated, failure.violation_count = node_pods.node_name, fits.victim_stats_N[row].violations
     return 0

@@ -1,15 +1,16 @@
+# The fields of ``Failure``, the result of a scheduling attempt that found no node for a Pod.
 cimport cython
 
 
 @cython.final
 cdef class Failure:
     cdef readonly str message
-    cdef readonly tuple plugins    # that rejected the Pod; it waits for their events, and without any for a back-off
-    cdef readonly bint is_error    # the cycle reached no verdict
-    cdef public object nominated   # its new nominated node; "" drops the nomination, and None leaves it
-    cdef public tuple victims      # to evict from that node, the most important first
-    # Known only to the compiled cycle:
-    cdef readonly Py_ssize_t violation_count  # victims whose eviction violates a PodDisruptionBudget
+    cdef readonly tuple plugins   # the plugins that rejected the Pod; it waits for their events, or for a back-off if there are none
+    cdef readonly bint is_error   # the cycle ended with an error instead of finding the Pod unschedulable
+    cdef public object nominated  # the Pod's new nominated node; "" clears the nomination, and None leaves it unchanged
+    cdef public tuple victims     # the Pods to evict from that node, the most important first
+    # Only the compiled scheduling cycle sets these:
+    cdef readonly Py_ssize_t violation_count  # the number of victims whose eviction violates a PodDisruptionBudget
     cdef readonly str post_filter_message     # the part of ``message`` that PostFilter wrote
     cdef readonly tuple reasons               # the filters' reasons, without their counts
-    cdef bint lacks_room                      # its amounts fit on no allowed node, not even after preemption
+    cdef bint lacks_resources                 # the Pod's requests fit on no allowed node, not even after preemption

@@ -1,11 +1,11 @@
-"""Why a Pod got no node, in the form in which the scheduling loop acts on it."""
+"""The result of a failed scheduling attempt. The scheduling loop uses it to requeue the Pod, update its status and preempt for it."""
 
 cimport cython
 
 
 @cython.final
 cdef class Failure:
-    """The outcome of a cycle or a binding that failed. ``failure.pxd`` describes the fields."""
+    """Why a scheduling cycle or a binding failed. ``failure.pxd`` describes the fields."""
 
     def __init__(self, str message not None, tuple plugins not None, bint is_error=False, nominated=None, tuple victims=()):
         self.message, self.plugins, self.is_error, self.nominated, self.victims = message, plugins, is_error, nominated, victims

@@ -1,9 +1,11 @@
-"""The verdict of the filters and of preemption on every node, for Pods that only node rules, amounts and shared GPUs restrict.
+"""Cache the result of the filters and of preemption on every node, for the compiled scheduling cycle (``cycle.pyx``).
 
-A ``NodeFits`` serves all Pods with one request, and judges again only the rows that changed since its last use. It counts the rows by
-reason, so a rejection needs no pass over the nodes. The references are ``Nominations.diagnosis`` and ``DefaultPreemption``.
+A ``NodeFits`` is shared by all Pods with the same requests, priority and allowed nodes. It stores a *verdict* for each row (node) of the
+node table: a bit set of the reasons why the Pod does not fit, which fits.pxd lists. Only rows that changed since the last use are
+evaluated again. The rows are also counted per reason, so a failure message needs no pass over the nodes.
+The reference implementations are ``Nominations.diagnosis`` and ``DefaultPreemption``.
 
-Dimension key: N rows of the node table (its capacity), W resources (see room.pyx).
+Dimension key: N rows of the node table (its capacity), W resource columns (as in ``AvailabilityCache``).
 """
 
 cimport cython
@@ -13,8 +15,10 @@ from libc.string cimport memcmp, memset
 
 from kubesim._core.scheduler.changes cimport RowChanges
 from kubesim._core.scheduler.placement cimport Demand
-from kubesim._core.scheduler.reprieve cimport Evictable, Measures, Reprieve, is_better
-from kubesim._core.scheduler.room cimport FREE_PLANE, GPU_FROM_END, PREEMPTED_PLANE, SLOTS_FROM_END, Room, Rooms
+from kubesim._core.scheduler.reprieve cimport Evictable, VictimStats, Reprieve, is_better
+from kubesim._core.scheduler.room cimport (
+    FREE_PLANE, GPU_FROM_END, PREEMPTED_PLANE, SLOTS_FROM_END, Room, Rooms,
+)
 from kubesim._core.scheduler.scan cimport Scan
 from kubesim._core.scheduler.verdicts cimport Mask
 
@@ -24,173 +28,188 @@ cdef extern from *:
     int lowest_bit "__builtin_ctz"(unsigned int) noexcept nogil
 
 cdef uint32_t ONE = 1
-cdef uint32_t CLOSED = ONE << CLOSED_BIT, TOO_SMALL = ONE << TOO_SMALL_BIT, CANDIDATE = ONE << CANDIDATE_BIT
+cdef uint32_t EXCLUDED = ONE << EXCLUDED_BIT, TOO_SMALL = ONE << TOO_SMALL_BIT, CANDIDATE = ONE << CANDIDATE_BIT
 
 
 @cython.final
 cdef class NodeFits(Step):
-    """The verdicts for one request. As a step of a cycle, it closes the rejected rows."""
+    """The verdicts of all rows for one request. As a filter step of a ``Scan``, it rejects the rows with a nonzero verdict."""
 
     def __dealloc__(self):
-        PyMem_Free(self.measures_N)
+        PyMem_Free(self.victim_stats_N)
 
-    cdef bint serves(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept:
+    cdef bint matches(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept:
+        """Return whether these verdicts are for the given request."""
         if mask is not self.mask or priority != self.priority or gpu_need != self.gpu_need or preempts != self.preempts:
             return False
         return demand.size == self.demand.size and not memcmp(demand.columns, self.demand.columns, 2 * demand.size * sizeof(int64_t))
 
     cdef void reset(self, Mask mask, Demand demand, int64_t priority, int64_t gpu_need, bint preempts) noexcept:
-        """Serve another request, in the same memory."""
+        """Reuse this object and its arrays for another request."""
         self.mask, self.demand, self.priority, self.gpu_need, self.preempts = mask, demand, priority, gpu_need, preempts
-        self.judged_at = -1
+        self.evaluated_at = -1
 
     # ---- filters -------------------------------------------------------------------------------------------------------------
 
-    cdef int refresh(self, Rooms rooms, Room room) except -1:
-        """Judge the rows that changed. The mask must be current."""
+    cdef int refresh(self, Rooms rooms, Room available) except -1:
+        """Evaluate the rows that changed since the last call. The mask must be up to date."""
         cdef RowChanges changes = rooms.changes
         cdef Py_ssize_t row = changes.newest
-        if self.layout != rooms.layout:
+        if self.layout_version != rooms.layout_version:
             self.allocate(rooms)
-        if self.judged_at < 0:
+        if self.evaluated_at < 0:
             for row in range(len(rooms.pods)):
-                self.judge(rooms, room, row)
+                self.evaluate_row(rooms, available, row)
         else:
-            while row >= 0 and changes.changed_at[row] > self.judged_at:
-                self.judge(rooms, room, row)
+            while row >= 0 and changes.changed_at[row] > self.evaluated_at:
+                self.evaluate_row(rooms, available, row)
                 row = changes.older_N[row]
-        self.judged_at = changes.clock
+        self.evaluated_at = changes.clock
         return 0
 
     cdef int allocate(self, Rooms rooms) except -1:
-        self.verdict_N = np.full(rooms.capacity, CLOSED, np.uint32)
+        self.verdict_N = np.full(rooms.capacity, EXCLUDED, np.uint32)
         self.is_rejected_N = np.ones(rooms.capacity, np.uint8)
-        self.is_measured_N = np.zeros(rooms.capacity, np.uint8)
-        PyMem_Free(self.measures_N)
-        self.measures_N = NULL
+        self.has_stats_N = np.zeros(rooms.capacity, np.uint8)
+        PyMem_Free(self.victim_stats_N)
+        self.victim_stats_N = NULL
         memset(self.counts, 0, sizeof(self.counts))
-        self.counts[CLOSED_BIT], self.feasible_count = rooms.capacity, 0
-        self.layout, self.judged_at = rooms.layout, -1
+        self.counts[EXCLUDED_BIT], self.feasible_count = rooms.capacity, 0
+        self.layout_version, self.evaluated_at = rooms.layout_version, -1
         return 0
 
-    cdef int judge(self, Rooms rooms, Room room, Py_ssize_t row) except -1:
-        cdef uint32_t verdict = CLOSED, old = self.verdict_N[row]
+    cdef int evaluate_row(self, Rooms rooms, Room available, Py_ssize_t row) except -1:
+        """Recompute the verdict of one row, and update the counts of the bits that changed."""
+        cdef uint32_t verdict = EXCLUDED, old = self.verdict_N[row]
         if self.mask.allows(row):
-            verdict = reasons_on(rooms, room, row, self.demand, self.gpu_need)
+            verdict = filter_reasons(rooms, available, row, self.demand, self.gpu_need)
             if verdict and self.preempts:
-                verdict |= preemption_on(rooms, room, row, self.demand, self.gpu_need)
-        self.is_measured_N[row] = False
-        cdef uint32_t differing = verdict ^ old
+                verdict |= preemption_verdict(rooms, available, row, self.demand, self.gpu_need)
+        self.has_stats_N[row] = False
+        cdef uint32_t changed_bits = verdict ^ old
         cdef int bit
-        if not differing:
+        if not changed_bits:
             return 0
         self.verdict_N[row], self.is_rejected_N[row] = verdict, verdict != 0
         self.feasible_count += (verdict == 0) - (old == 0)
-        while differing:
-            bit = lowest_bit(differing)
-            self.counts[bit] += 2 * <Py_ssize_t> (verdict >> bit & 1) - 1
-            differing &= differing - 1
+        while changed_bits:
+            bit = lowest_bit(changed_bits)
+            self.counts[bit] += 2 * <Py_ssize_t> (verdict >> bit & 1) - 1  # +1 if the bit is now set, else -1
+            changed_bits &= changed_bits - 1  # clears the lowest bit
         return 0
 
     cdef int apply(self, Scan scan) except -1:
-        scan.kernels.reject(scan.totals.values, self.rejected(scan), scan.size)
+        scan.kernels.reject(scan.totals.values, self.rejected_mask(scan), scan.size)
         return 0
 
-    cdef const uint8_t *rejected(self, Scan scan) except? NULL:
-        scan.expect_rows(self.is_rejected_N.shape[0])
+    cdef const uint8_t *rejected_mask(self, Scan scan) except? NULL:
+        scan.check_row_count(self.is_rejected_N.shape[0])
         return &self.is_rejected_N[0]
 
     # ---- preemption ----------------------------------------------------------------------------------------------------------
 
     cdef Py_ssize_t resolvable_count(self) noexcept:
-        """On how many nodes preemption is tried, for a Pod that fits nowhere."""
-        return self.verdict_N.shape[0] - self.counts[CLOSED_BIT] - self.counts[TOO_SMALL_BIT]
+        """For a Pod that fits nowhere, return the number of nodes on which preemption might help."""
+        return self.verdict_N.shape[0] - self.counts[EXCLUDED_BIT] - self.counts[TOO_SMALL_BIT]
 
     cdef Py_ssize_t resolvable_row(self, Py_ssize_t number) noexcept:
-        """The row of one of these nodes, counted from 0."""
+        """Return the row of the ``number``-th node, counted from 0, on which preemption might help."""
         cdef Py_ssize_t row
         for row in range(self.verdict_N.shape[0]):
-            number -= not self.verdict_N[row] & (CLOSED | TOO_SMALL)
+            number -= not self.verdict_N[row] & (EXCLUDED | TOO_SMALL)
             if number < 0:
                 return row
         return 0
 
-    cdef Py_ssize_t best_candidate(self, Evictable evictable, Room room, Reprieve reprieve, Py_ssize_t start, Py_ssize_t wanted) except -1:
-        """Go round from the row ``start`` until there are ``wanted`` candidates, one of them without violations; return the best.
+    cdef Py_ssize_t best_candidate(
+        self, Evictable evictable, Room available, Reprieve selector, Py_ssize_t start, Py_ssize_t wanted
+    ) except -1:
+        """Return the best row for preemption. At least one candidate must exist. On a tie, the lowest row wins.
 
-        There must be a candidate. Of equal ones, the lowest row wins.
+        The search begins at row ``start`` and wraps around. It stops once it has seen ``wanted`` candidates and one of the candidates
+        violates no PodDisruptionBudget.
         """
-        cdef list lineups = evictable.below(self.priority)
+        cdef list pods_by_row = evictable.for_priority(self.priority)
         cdef Py_ssize_t row = start - 1, best = -1, found = 0, capacity = self.verdict_N.shape[0]
-        cdef Measures *measures
-        self.forget_measures(evictable)
+        cdef VictimStats *stats
+        self.invalidate_stats(evictable)
         while found < self.counts[CANDIDATE_BIT]:
             row = row + 1 if row + 1 < capacity else 0
             if not self.verdict_N[row] & CANDIDATE:
                 continue
-            measures = &self.measures_N[row]
-            if not self.is_measured_N[row]:
-                evictable.rooms.update(room, row)
-                reprieve.select(evictable.lineup(lineups, row, self.priority), &room.room_N2W[row, PREEMPTED_PLANE, 0], measures, None)
-                self.is_measured_N[row] = True
-            if best < 0 or is_better(measures, &self.measures_N[best]) or (row < best and not is_better(&self.measures_N[best], measures)):
+            stats = &self.victim_stats_N[row]
+            if not self.has_stats_N[row]:
+                evictable.rooms.update(available, row)
+                node_pods = evictable.pods_on(pods_by_row, row, self.priority)
+                selector.select(node_pods, &available.amounts_N2W[row, PREEMPTED_PLANE, 0], stats, None)
+                self.has_stats_N[row] = True
+            if best < 0 or is_better(stats, &self.victim_stats_N[best]):
+                best = row
+            elif row < best and not is_better(&self.victim_stats_N[best], stats):  # a tie
                 best = row
             found += 1
-            if found >= wanted and not self.measures_N[best].violations:
+            if found >= wanted and not self.victim_stats_N[best].violations:
                 break
         return best
 
-    cdef int forget_measures(self, Evictable evictable) except -1:
-        """Drop the measures of the rows whose Lineup changed, as when a Pod started."""
+    cdef int invalidate_stats(self, Evictable evictable) except -1:
+        """Invalidate the victim statistics of the rows whose evictable Pods changed, for example because a Pod started."""
         cdef RowChanges changes = evictable.changes
         cdef Py_ssize_t row = changes.newest
-        if not self.measures_N:
-            self.measures_N = <Measures *> PyMem_Malloc(self.verdict_N.shape[0] * sizeof(Measures))
-            if not self.measures_N:
+        if not self.victim_stats_N:
+            self.victim_stats_N = <VictimStats *> PyMem_Malloc(self.verdict_N.shape[0] * sizeof(VictimStats))
+            if not self.victim_stats_N:
                 raise MemoryError()
-        while row >= 0 and changes.changed_at[row] > self.measured_at:
-            self.is_measured_N[row] = False
+        while row >= 0 and changes.changed_at[row] > self.stats_at:
+            self.has_stats_N[row] = False
             row = changes.older_N[row]
-        self.measured_at = changes.clock
+        self.stats_at = changes.clock
         return 0
 
 
-cdef inline uint32_t shortages(const int64_t *room_W, Py_ssize_t width, Demand demand) noexcept:
-    cdef uint32_t bits = <uint32_t> (room_W[width - SLOTS_FROM_END] < 1) << NO_SLOT_BIT
+cdef inline uint32_t shortage_bits(const int64_t *available_W, Py_ssize_t width, Demand demand) noexcept:
+    """Return the verdict bits for the requests of ``demand`` that exceed ``available_W``, and for the Pod limit."""
+    cdef uint32_t bits = <uint32_t> (available_W[width - SLOTS_FROM_END] < 1) << TOO_MANY_PODS_BIT
     cdef Py_ssize_t index
     for index in range(demand.size):
-        bits |= <uint32_t> (demand.amounts[index] > room_W[demand.columns[index]]) << index
+        bits |= <uint32_t> (demand.amounts[index] > available_W[demand.columns[index]]) << index
     return bits
 
 
-cdef uint32_t reasons_on(Rooms rooms, Room room, Py_ssize_t row, Demand demand, int64_t gpu_need) except? 0xFFFFFFFF:
-    """Why a request does not fit on a row, beside the nominated Pods; 0 if it does."""
-    rooms.update(room, row)
-    cdef const int64_t *free = &room.room_N2W[row, FREE_PLANE, 0]
-    cdef uint32_t bits = shortages(free, room.width, demand)
+cdef uint32_t filter_reasons(
+    Rooms rooms, Room available, Py_ssize_t row, Demand demand, int64_t gpu_need
+) except? 0xFFFFFFFF:
+    """Return the verdict bits that say why a request does not fit on a row, counting nominated Pods; 0 if it fits."""
+    rooms.update(available, row)
+    cdef const int64_t *free = &available.amounts_N2W[row, FREE_PLANE, 0]
+    cdef uint32_t bits = shortage_bits(free, available.width, demand)
     if bits or not gpu_need:
         return bits
-    if free[room.width - GPU_FROM_END] < gpu_need:
+    if free[available.width - GPU_FROM_END] < gpu_need:
         return ONE << NO_GPU_BIT
-    cdef list nominated = rooms.nominated_on(row, room.priority)
-    if nominated and rooms.gpus.largest_beside(row, [*(<dict> rooms.pods[row]).values(), *nominated]) < gpu_need:
+    cdef list nominated = rooms.nominated_on(row, available.priority)
+    if nominated and rooms.gpus.largest_with_pods(row, [*(<dict> rooms.pods[row]).values(), *nominated]) < gpu_need:
         return ONE << NO_GPU_BIT
     return 0
 
 
-cdef inline uint32_t preemption_on(Rooms rooms, Room room, Py_ssize_t row, Demand demand, int64_t gpu_need) except? 0xFFFFFFFF:
-    """What preemption would achieve on a row that rejects a request."""
+cdef inline uint32_t preemption_verdict(
+    Rooms rooms, Room available, Py_ssize_t row, Demand demand, int64_t gpu_need
+) except? 0xFFFFFFFF:
+    """Return the verdict bits that say whether preemption would help on a row where a request does not fit."""
     cdef Py_ssize_t index
     for index in range(demand.size):
         if demand.amounts[index] > rooms.rows.allocatable_NR[row, demand.columns[index]]:
             return TOO_SMALL
-    if not room.lower_count_N[row]:
+    if not available.lower_count_N[row]:
         return ONE << NO_VICTIMS_BIT
-    cdef uint32_t bits = shortages(&room.room_N2W[row, PREEMPTED_PLANE, 0], room.width, demand)
-    if not bits and gpu_need and largest_without_lower(rooms, row, room.priority) < gpu_need:
+    cdef uint32_t bits = shortage_bits(&available.amounts_N2W[row, PREEMPTED_PLANE, 0], available.width, demand)
+    if not bits and gpu_need and largest_without_lower(rooms, row, available.priority) < gpu_need:
         bits = ONE << NO_GPU_BIT
     return bits << REASON_BITS if bits else CANDIDATE
 
 
 cdef int64_t largest_without_lower(Rooms rooms, Py_ssize_t row, int64_t priority) except? -1:
-    return rooms.gpus.largest_beside(row, rooms.kept_on(row, priority) + (rooms.nominated_on(row, priority) or []))
+    """Return the largest GPU request, in thousandths, that fits on a row once its Pods of lower priority are gone."""
+    remaining = rooms.unpreemptable_on(row, priority) + (rooms.nominated_on(row, priority) or [])
+    return rooms.gpus.largest_with_pods(row, remaining)

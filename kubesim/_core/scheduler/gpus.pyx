@@ -1,9 +1,10 @@
-"""The free thousandths of each GPU of each node, as columns of the node table. The reference is ``GpuDevices.free_row``.
+"""Track how much of each GPU of each node is free, in thousandths, so that several Pods can share a GPU.
 
-A Pod needs whole GPUs, or a share of one. Its *need* is that in thousandths, and it fits where the *largest* need is at least as large:
-all unused GPUs together, or else the largest remainder of a shared one. The columns are computed when they are read, for changed rows only.
+A Pod requests either whole GPUs or a share of one GPU; its *need* is that request in thousandths. The *largest need* of a node is the sum
+of its unused GPUs or, if it has none, the largest free part of a shared GPU. A Pod fits if its need is at most that. The arrays are
+updated when they are read, and only for changed rows. The reference implementation is ``GpuDevices.free_row``.
 
-Dimension key: N rows of the node table (its capacity), G GPUs of the largest node.
+Dimension key: N rows of the node table (one per node, up to its capacity), G GPUs of the largest node.
 """
 
 cimport cython
@@ -18,13 +19,13 @@ import numpy as np
 
 @cython.final
 cdef class GpuColumns:
-    """Follows a node table.
+    """The free part of each GPU, derived from the Pods in a node table.
 
     Args:
         table: The node table.
         resource: The resource that counts whole GPUs.
         share_of: Returns the thousandths of one GPU that a Pod's labels request.
-        devices_of: Returns the GPUs that a Pod's annotation names. It is asked only about Pods that were bound elsewhere.
+        devices_of: Returns the GPUs that a Pod's annotation names. It is called only for Pods that ``reserve`` has not handled.
     """
 
     def __init__(self, table, resource, share_of, devices_of):
@@ -41,6 +42,7 @@ cdef class GpuColumns:
         return 0
 
     cdef int64_t whole_count(self, PodInfo info) except -1:
+        """Return the number of whole GPUs that a Pod requests."""
         cdef Demand demand = self.table.demand(info.facts) if info.facts.demand is None else info.facts.demand
         self.find_column()
         return max(demand.amount_of(self.column), 0)
@@ -52,8 +54,8 @@ cdef class GpuColumns:
         return info.gpu_share
 
     cpdef int64_t need(self, PodInfo info) except -1:
-        """Return the thousandths that a Pod needs: of its whole GPUs, or else its share."""
-        return self.whole_count(info) * WHOLE or self.share(info)
+        """Return a Pod's GPU request in thousandths: its whole GPUs if it requests any, and otherwise its share of one GPU."""
+        return self.whole_count(info) * WHOLE_GPU or self.share(info)
 
     def request(self, PodInfo info not None):
         """Return a Pod's whole GPUs, and its thousandths of one GPU."""
@@ -75,7 +77,7 @@ cdef class GpuColumns:
         """Bring the columns up to date. O(Pods on the changed rows)."""
         cdef Py_ssize_t row, capacity = self.rows.count_N.shape[0]
         if self.changes is None:
-            self.changes = RowChanges(self.table, (), follows_amounts=True)
+            self.changes = RowChanges(self.table, (), tracks_amounts=True)
             self.free_NG, self.largest_N, self.scratch_G = np.zeros((0, 1), np.int64), np.zeros(0), np.zeros(1, np.int64)
         self.changes.follow()
         self.find_column()
@@ -90,23 +92,23 @@ cdef class GpuColumns:
         return 0
 
     cdef int update(self, Py_ssize_t row) except -1:
-        cdef Py_ssize_t device, count = self.tally(row, (<dict> self.pods[row]).values(), None)
+        cdef Py_ssize_t device, count = self.compute_free(row, (<dict> self.pods[row]).values(), None)
         if count > self.free_NG.shape[1]:
             self.free_NG = np.pad(self.free_NG, ((0, 0), (0, count - self.free_NG.shape[1])))
         for device in range(self.free_NG.shape[1]):
             self.free_NG[row, device] = self.scratch_G[device] if device < count else 0
-        self.largest_N[row] = largest_of(&self.scratch_G[0], count)
+        self.largest_N[row] = largest_need(&self.scratch_G[0], count)
         return 0
 
-    cdef int64_t largest_beside(self, Py_ssize_t row, pods) except? -1:
-        """The largest need that would fit on a row if it held exactly these Pods. ``sync`` must have run once."""
-        cdef Py_ssize_t count = self.tally(row, pods, None)
-        return largest_of(&self.scratch_G[0], count)
+    cdef int64_t largest_with_pods(self, Py_ssize_t row, pods) except? -1:
+        """Return the largest need that would fit on a row if exactly these Pods were on it. ``sync`` must have run once."""
+        cdef Py_ssize_t count = self.compute_free(row, pods, None)
+        return largest_need(&self.scratch_G[0], count)
 
-    cdef Py_ssize_t tally(self, Py_ssize_t row, pods, PodInfo left_out) except -1:
-        """Write to ``scratch_G`` what these Pods leave free of a row's GPUs; return the number of GPUs.
+    cdef Py_ssize_t compute_free(self, Py_ssize_t row, pods, PodInfo excluded) except -1:
+        """Write to ``scratch_G`` how much of each GPU of a row these Pods leave free, and return the number of GPUs.
 
-        Pods without assigned GPUs, such as nominated ones, then take the fullest GPU with room, in their order.
+        Pods without assigned GPUs, such as nominated Pods, are counted last and in order, each on the fullest GPU on which it fits.
         """
         cdef Py_ssize_t device, count = 0 if self.column < 0 else self.rows.allocatable_NR[row, self.column]
         cdef list unassigned = None
@@ -117,22 +119,25 @@ cdef class GpuColumns:
             self.scratch_G = np.zeros(count, np.int64)
         cdef int64_t *free = &self.scratch_G[0]
         for device in range(count):
-            free[device] = WHOLE
+            free[device] = WHOLE_GPU
         for pod in pods:
-            if pod is left_out:
+            if pod is excluded:
                 continue
             if pod.gpus is not None or read_assignment(self, pod):
-                take_assigned(free, count, pod.gpus)
+                subtract_assigned(free, count, pod.gpus)
             elif self.need(pod):
                 unassigned = [pod] if unassigned is None else unassigned + [pod]
         for pod in unassigned or ():
-            take_anywhere(free, count, self.need(pod), self.whole_count(pod))
+            subtract_best_fit(free, count, self.need(pod), self.whole_count(pod))
         return count
 
     # ---- Reserve -------------------------------------------------------------------------------------------------------------
 
     cpdef bint reserve(self, PodInfo info) except -1:
-        """Assign GPUs to a Pod that was assumed: the first unused ones, or for a share the fullest with room. False if none has room."""
+        """Assign GPUs to an assumed Pod, and return False if they do not fit.
+
+        Whole GPUs are the first unused ones. A share goes to the fullest GPU on which it fits.
+        """
         cdef int64_t need = self.need(info)
         if not need:
             return True
@@ -140,32 +145,33 @@ cdef class GpuColumns:
             raise ValueError(f"pod {info.key} is on no node")
         if self.changes is None:
             self.sync()
-        cdef Py_ssize_t device, count = self.tally(info.row, (<dict> self.pods[info.row]).values(), info)
+        cdef Py_ssize_t device, count = self.compute_free(info.row, (<dict> self.pods[info.row]).values(), info)
         cdef const int64_t *free = &self.scratch_G[0]
         cdef Py_ssize_t whole_count = self.whole_count(info)
-        if largest_of(free, count) < need or (not whole_count and need > WHOLE):
+        if largest_need(free, count) < need or (not whole_count and need > WHOLE_GPU):
             return False
         if whole_count:
-            unused = [device for device in range(count) if free[device] == WHOLE]
-            info.gpus = tuple(unused[:whole_count]), <int> WHOLE
+            unused = [device for device in range(count) if free[device] == WHOLE_GPU]
+            info.gpus = tuple(unused[:whole_count]), <int> WHOLE_GPU
         else:
-            info.gpus = (fullest_with_room(free, count, need),), need
+            info.gpus = (best_fit_gpu(free, count, need),), need
         if self.changes.amounts_position == self.rows.position:  # the columns were read after the Pod was assumed
             self.rows.touch(info.row)
         return True
 
 
 cdef bint read_assignment(GpuColumns columns, PodInfo pod) except -1:
-    """Give a Pod the GPUs of its annotation; false if it names none."""
+    """Set ``pod.gpus`` from the Pod's annotation. Return False if the annotation names no GPU."""
     if pod._obj is None or not columns.need(pod):
         return False
     devices = columns.devices_of(pod._obj)
     if devices:
-        pod.gpus = devices, <int64_t> WHOLE if columns.whole_count(pod) else columns.share(pod)
+        pod.gpus = devices, <int64_t> WHOLE_GPU if columns.whole_count(pod) else columns.share(pod)
     return pod.gpus is not None
 
 
-cdef int take_assigned(int64_t *free, Py_ssize_t count, tuple assignment) except -1:
+cdef int subtract_assigned(int64_t *free, Py_ssize_t count, tuple assignment) except -1:
+    """Subtract an assignment, which is (GPU indexes, thousandths of each), from ``free``."""
     cdef int64_t amount = assignment[1]
     cdef Py_ssize_t device
     for device in assignment[0]:
@@ -174,16 +180,17 @@ cdef int take_assigned(int64_t *free, Py_ssize_t count, tuple assignment) except
     return 0
 
 
-cdef void take_anywhere(int64_t *free, Py_ssize_t count, int64_t need, int64_t whole_count) noexcept:
-    cdef int64_t amount = WHOLE if whole_count else need
+cdef void subtract_best_fit(int64_t *free, Py_ssize_t count, int64_t need, int64_t whole_count) noexcept:
+    """Subtract a Pod without assigned GPUs from ``free``, using the fullest GPUs on which it fits."""
+    cdef int64_t amount = WHOLE_GPU if whole_count else need
     cdef Py_ssize_t device
     for _ in range(min(max(whole_count, 1), count)):
-        device = fullest_with_room(free, count, amount)
+        device = best_fit_gpu(free, count, amount)
         free[device] = max(free[device] - amount, 0)
 
 
-cdef Py_ssize_t fullest_with_room(const int64_t *free, Py_ssize_t count, int64_t amount) noexcept:
-    """The first of the GPUs with the least free that is at least ``amount``; without one, the first of the emptiest."""
+cdef Py_ssize_t best_fit_gpu(const int64_t *free, Py_ssize_t count, int64_t amount) noexcept:
+    """Return the fullest GPU that has ``amount`` free, or the emptiest GPU if none has. On a tie, the first one wins."""
     cdef Py_ssize_t device, best = -1, emptiest = 0
     for device in range(count):
         if free[device] >= amount and (best < 0 or free[device] < free[best]):
@@ -193,10 +200,11 @@ cdef Py_ssize_t fullest_with_room(const int64_t *free, Py_ssize_t count, int64_t
     return emptiest if best < 0 else best
 
 
-cdef int64_t largest_of(const int64_t *free, Py_ssize_t count) noexcept:
+cdef int64_t largest_need(const int64_t *free, Py_ssize_t count) noexcept:
+    """Return the sum of the unused GPUs or, if there are none, the largest free part of a shared GPU."""
     cdef int64_t unused = 0, remainder = 0
     cdef Py_ssize_t device
     for device in range(count):
-        unused += WHOLE * (free[device] == WHOLE)
+        unused += WHOLE_GPU * (free[device] == WHOLE_GPU)
         remainder = max(remainder, free[device])
     return unused or remainder

@@ -1,3 +1,4 @@
+# Declarations for heap.pyx, the binary heap of the scheduler's active and back-off queues.
 cimport cython
 from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
@@ -5,12 +6,12 @@ from libc.stdint cimport int64_t
 from kubesim._core.scheduler.waiting cimport Ordering, QueuedPod
 
 
-cdef struct Item:         # ordered by its fields
-    int64_t end_ns        # of the back-off; 0 in the active queue
-    PyObject *key         # from a QueueSort plugin; None for PrioritySort, whose key is the next two fields
-    int64_t rank          # the negated priority
+cdef struct Item:  # items are compared by these fields, in this order
+    int64_t end_ns  # when the back-off ends; 0 in the active queue
+    PyObject *key   # from a QueueSort plugin; None for PrioritySort, whose key is the next two fields
+    int64_t rank    # the negated priority
     int64_t timestamp_ns
-    int64_t ticket        # the item is stale once its Pod has another
+    int64_t ticket  # the item is stale if this differs from the ``ticket`` of its Pod
     PyObject *pod
 
 

@@ -1,4 +1,7 @@
-"""The binary heap behind the active and back-off queues. The reference is in tests/property/test_scheduler_queue.py."""
+"""The binary heap of the scheduler's active and back-off queues.
+
+The reference implementation is in tests/property/test_scheduler_queue.py.
+"""
 
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
@@ -9,12 +12,15 @@ from libc.stdint cimport int64_t
 from kubesim._core.scheduler.waiting cimport Ordering, QueuedPod
 
 cdef enum:
-    CAPACITY_FIRST = 16
+    INITIAL_CAPACITY = 16
 
 
 @cython.final
 cdef class PodHeap:
-    """A Pod leaves by getting another ticket; its item is dropped when it reaches the top. Operations are O(log n), amortized."""
+    """A min-heap of queued Pods with lazy deletion. Operations are O(log n), amortized.
+
+    To remove a Pod, the queue changes the Pod's ``ticket``. Its item is then stale, and is dropped when it reaches the top.
+    """
 
     def __init__(self, Ordering ordering not None):
         self.ordering = ordering
@@ -42,16 +48,16 @@ cdef class PodHeap:
         item.key = <PyObject *> key
         Py_XINCREF(item.key)
         Py_XINCREF(item.pod)
-        cdef Py_ssize_t place = self.size
-        self.items[place] = item
+        cdef Py_ssize_t position = self.size
+        self.items[position] = item
         self.size += 1
-        while place and precedes(&self.items[place], &self.items[(place - 1) // 2]):
-            swap(self.items, place, (place - 1) // 2)
-            place = (place - 1) // 2
+        while position and precedes(&self.items[position], &self.items[(position - 1) // 2]):
+            swap(self.items, position, (position - 1) // 2)
+            position = (position - 1) // 2
         return 0
 
     cdef QueuedPod first(self):
-        """The first Pod, or None. Its item is then ``items[0]``."""
+        """Drop stale items from the top, and return the first Pod or None. The Pod's item is then ``items[0]``."""
         while self.size:
             if is_current(self.items):
                 return <QueuedPod> self.items[0].pod
@@ -60,21 +66,21 @@ cdef class PodHeap:
 
     cdef int drop_first(self) except -1:
         cdef Item first = self.items[0]
-        cdef Py_ssize_t place = 0, child = 1
+        cdef Py_ssize_t position = 0, child = 1
         self.size -= 1
         self.items[0] = self.items[self.size]
         release(first)
         while child < self.size:
-            child += child + 1 < self.size and precedes(&self.items[child + 1], &self.items[child])
-            if not precedes(&self.items[child], &self.items[place]):
+            child += child + 1 < self.size and precedes(&self.items[child + 1], &self.items[child])  # the smaller of the two children
+            if not precedes(&self.items[child], &self.items[position]):
                 break
-            swap(self.items, place, child)
-            place, child = child, 2 * child + 1
+            swap(self.items, position, child)
+            position, child = child, 2 * child + 1
         return 0
 
 
 cdef int grow(PodHeap heap) except -1:
-    cdef Py_ssize_t capacity = max(2 * heap.capacity, <Py_ssize_t> CAPACITY_FIRST)
+    cdef Py_ssize_t capacity = max(2 * heap.capacity, <Py_ssize_t> INITIAL_CAPACITY)
     cdef Item *items = <Item *> PyMem_Realloc(heap.items, capacity * sizeof(Item))
     if not items:
         raise MemoryError()

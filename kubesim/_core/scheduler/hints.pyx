@@ -1,5 +1,6 @@
-"""Which unschedulable Pods an event may help: the plugins' queueing hints. The reference is tests/property/test_scheduler_queue.py.
+"""Use the plugins' queueing hints to find the unschedulable Pods that a cluster event may make schedulable.
 
+An *event record* is a tuple (event, old object, new object). The reference implementation is in tests/property/test_scheduler_queue.py.
 Upstream: pkg/scheduler/backend/queue (isPodWorthRequeuing).
 """
 
@@ -8,49 +9,52 @@ from kubesim._core.scheduler.waiting cimport QueuedPod
 
 
 cdef class HintGroups:
-    """The waiting Pods, grouped where no hint can tell them apart: one template, namespace, labels and set of rejecting plugins.
+    """The unschedulable Pods, grouped by spec, namespace, labels and rejecting plugins, so that a hint treats a whole group alike.
 
-    An event calls each hint once per group, and only for the groups that its plugin rejected; an event of a claim, for those that use it.
+    For each event, a hint is called once per group, and only for the groups that its plugin rejected. The hints in ``claim_hints`` select
+    only the groups that use the changed PersistentVolumeClaim.
 
     Args:
-        hints: By scheduler name and event, the (plugin, hint) pairs; or a function that returns them when the first is needed.
+        hints: The (plugin, hint) pairs by scheduler name and event, or a function that returns them and is called on first use.
         claim_hints: The hints that concern only the Pods that use a claim.
         claims_of: Returns the keys of a Pod's claims.
         key_of_claim: Returns the key of a claim.
-        devices: The feature of Pods with ResourceClaims.
+        devices_feature: The bit in ``PodFacts.features`` that marks Pods with ResourceClaims.
     """
 
-    cdef object given, claims_of, key_of_claim
-    cdef readonly dict groups     # the Pods by group and uid
-    cdef readonly dict listening  # the same by topic
+    cdef object hints_source, claims_of, key_of_claim
+    cdef readonly dict groups     # group key -> uid -> Pod
+    cdef readonly dict listening  # topic (see ``topics_of``) -> group key -> uid -> Pod
     cdef dict hints               # None until they are needed
     cdef tuple claim_hints
-    cdef Py_ssize_t devices
+    cdef Py_ssize_t devices_feature
 
-    def __init__(self, hints, tuple claim_hints not None, claims_of, key_of_claim, Py_ssize_t devices):
-        self.given, self.claim_hints, self.claims_of, self.key_of_claim = hints, claim_hints, claims_of, key_of_claim
-        self.devices, self.groups, self.listening = devices, {}, {}
+    def __init__(self, hints, tuple claim_hints not None, claims_of, key_of_claim, Py_ssize_t devices_feature):
+        self.hints_source, self.claim_hints, self.claims_of, self.key_of_claim = hints, claim_hints, claims_of, key_of_claim
+        self.devices_feature, self.groups, self.listening = devices_feature, {}, {}
 
-    cdef dict by_scheduler(self):
+    cdef dict hints_by_scheduler(self):
         if self.hints is None:
-            self.hints = {name: dict(events) for name, events in (self.given() if callable(self.given) else self.given).items()}
+            given = self.hints_source() if callable(self.hints_source) else self.hints_source
+            self.hints = {name: dict(events) for name, events in given.items()}
         return self.hints
 
     def events(self):
-        """The set of events that have a hint."""
-        return {event for events in self.by_scheduler().values() for event in events}
+        """Return the set of events that have a hint."""
+        return {event for events in self.hints_by_scheduler().values() for event in events}
 
     cpdef tuple group_of(self, QueuedPod queued):
-        """Return the key of a Pod's group. Claims that are made for a Pod have its name, so such a Pod is a group of its own."""
+        """Return the key of a Pod's group. A Pod with claims is alone in its group, since generated claims are named after their Pod."""
         cdef PodInfo info = queued.info
-        return info.facts, queued.plugins, info.group_key(), info.uid if info.facts.has_claims or info.facts.features & self.devices else ""
+        cdef bint uses_claims = info.facts.has_claims or info.facts.features & self.devices_feature
+        return info.facts, queued.plugins, info.group_key(), info.uid if uses_claims else ""
 
     cpdef tuple topics_of(self, QueuedPod queued):
-        """What a waiting Pod is found by: the plugins that rejected it, and the keys of its claims."""
+        """Return the keys under which a Pod is indexed: the plugins that rejected it, and the keys of its claims."""
         return queued.plugins + tuple(self.claims_of(queued.info)) if queued.info.facts.has_claims else queued.plugins
 
     cpdef int add(self, QueuedPod queued) except -1:
-        """A Pod begins to wait. Its ``info`` and ``plugins`` must not change until it is removed."""
+        """Add an unschedulable Pod. Its ``info`` and ``plugins`` must not change until it is removed."""
         group = self.group_of(queued)
         cdef dict pods = self.groups.get(group)
         if pods is None:
@@ -61,7 +65,7 @@ cdef class HintGroups:
         return 0
 
     cpdef int remove(self, QueuedPod queued) except -1:
-        """A Pod stops waiting."""
+        """Remove a Pod, and its group if that is now empty."""
         group = self.group_of(queued)
         cdef dict listeners, pods = self.groups[group]
         del pods[queued.info.uid]
@@ -73,23 +77,24 @@ cdef class HintGroups:
                     del self.listening[topic]
         return 0
 
-    cpdef list helped_by(self, tuple happened):
-        """The Pods that an event may make schedulable. O(groups asked + these Pods)."""
-        cdef dict pods, asked = {}
+    cpdef list helped_by(self, tuple event_record):
+        """Return the Pods that an event may make schedulable. O(groups examined + Pods returned)."""
+        cdef dict pods, candidate_groups = {}
         cdef list found = []
-        for hints in self.by_scheduler().values():
-            for plugin, hint in (<dict> hints).get(happened[0], ()):
-                asked.update(self.listening.get(self.key_of_claim(happened[2]) if hint in self.claim_hints else plugin, ()))
-        for pods in asked.values():
-            if self.may_help(next(iter(pods.values())), happened):
+        for hints in self.hints_by_scheduler().values():
+            for plugin, hint in (<dict> hints).get(event_record[0], ()):
+                topic = self.key_of_claim(event_record[2]) if hint in self.claim_hints else plugin
+                candidate_groups.update(self.listening.get(topic, ()))
+        for pods in candidate_groups.values():
+            if self.may_help(next(iter(pods.values())), event_record):
                 found.extend(pods.values())
         return found
 
-    cpdef bint may_help(self, QueuedPod queued, tuple happened) except -1:
-        """Whether a plugin that rejected the Pod says that the event may help."""
-        cdef dict hints = self.by_scheduler().get(queued.info.facts.scheduler_name)
-        for plugin, hint in () if hints is None else hints.get(happened[0], ()):
-            if plugin in queued.plugins and hint(queued.info, happened[1], happened[2]):
+    cpdef bint may_help(self, QueuedPod queued, tuple event_record) except -1:
+        """Return whether the hint of any plugin that rejected the Pod accepts the event."""
+        cdef dict hints = self.hints_by_scheduler().get(queued.info.facts.scheduler_name)
+        for plugin, hint in () if hints is None else hints.get(event_record[0], ()):
+            if plugin in queued.plugins and hint(queued.info, event_record[1], event_record[2]):
                 return True
         return False
 

@@ -1,4 +1,6 @@
-/* The passes of a scheduling cycle over all rows, compiled for two instruction sets from one source (kernels_body.h).
+/* The vectorized loops ("kernels") with which scan.pyx, steps.pyx and resources.pyx filter and score all nodes for one Pod.
+ * kernels_body.h has the loops, and is included once for each of two instruction sets. Each array has one row per node, and a row's
+ * "total" is the sum of its weighted scores.
  *
  * Every array is float64 and has a multiple of BLOCK_ROWS rows. A total of -INFINITY marks an infeasible row, so adding a score
  * needs no mask. All values are integers below 2^53, or are float64 upstream too; both builds therefore give the same bits, provided
@@ -22,9 +24,9 @@ typedef struct {
 
 /* NodeResourcesFit and NodeResourcesBalancedAllocation for one Pod. */
 typedef struct {
-    const double *slots; /* how many more Pods a row takes; -INFINITY without a node */
-    double slots_min;
-    const double *base; /* the balance without the Pod; INFINITY on rows with too few slots */
+    const double *slots; /* how many more Pods fit on a row; -INFINITY without a node */
+    double slots_min;    /* rows with fewer slots are infeasible */
+    const double *base; /* the balance score without the Pod; INFINITY on rows with too few slots */
     double allocation_weight, balance_weight;
     int strategy, fit_count, allocation_count, balance_count;
     int is_pair; /* each score reads two resources that all nodes have, below 2^43, and the strategy is linear */
@@ -34,31 +36,34 @@ typedef struct {
 
 static inline int is_same(const Term *one, const Term *other) { return one->used == other->used && one->request == other->request; }
 
-/* Whether both scores see the same two amounts. */
-static inline int is_shared(const Query *query) {
+/* Whether both scores read the same two resources with the same requests. */
+static inline int scores_share_amounts(const Query *query) {
     return query->is_pair && is_same(query->allocation, query->balance) && is_same(query->allocation + 1, query->balance + 1);
 }
 
-/* Whether, in addition, exactly these must fit, and they have equal weights: as for most Pods under the default profile. */
-static inline int is_usual(const Query *query) {
-    return is_shared(query) && query->fit_count == 2 && is_same(query->fit, query->balance) && is_same(query->fit + 1, query->balance + 1)
+/* Whether, in addition, the filter checks exactly these two resources and they have equal weights. This is the common case: it holds
+ * for most Pods under the default profile. */
+static inline int is_common_case(const Query *query) {
+    return scores_share_amounts(query) && query->fit_count == 2
+        && is_same(query->fit, query->balance) && is_same(query->fit + 1, query->balance + 1)
         && query->allocation[0].weight == query->allocation[1].weight && query->balance_weight > 0;
 }
 
-/* The search for the best rows of a usual query, by float32 upper bounds of their totals. */
+/* The input of kernels_search.h, which finds the best rows in the common case from float32 upper bounds of their totals. */
 typedef struct {
-    const float *used[2];            /* in percent; INFINITY on rows that take no Pod */
-    const float *percent[2];         /* of one unit */
+    const float *used[2];            /* cpu and memory in percent of allocatable; INFINITY where no Pod fits */
+    const float *percent[2];         /* the percentage that one unit of the resource amounts to */
     float *bounds;                   /* scratch space, one per row */
     const uint8_t *masks[MASKS_MAX]; /* rejected rows */
     int mask_count, needs_ties;
 } Search;
 
-/* weight * floor(outer * ((offset + slope * clamp(round(raw), low, high)) / divisor)) */
+/* How a raw score is normalized: weight * floor(outer * ((offset + slope * clamp(round(raw), low, high)) / divisor)) */
 typedef struct {
     double weight, outer, offset, slope, divisor, low, high;
 } Scale;
 
+/* The kernels for one instruction set. kernels_body.h and kernels_search.h describe each function. */
 typedef struct {
     const char *name;
     void (*resources)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);

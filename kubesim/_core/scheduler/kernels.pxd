@@ -1,3 +1,4 @@
+# Cython declarations of the vectorized filter and score loops in kernels.h, which documents the types and their fields.
 from libc.stddef cimport ptrdiff_t
 from libc.stdint cimport uint8_t
 
@@ -44,5 +45,5 @@ cdef extern from "kernels.h":
         void (*block_maxima)(const double *, double *, ptrdiff_t) noexcept
         ptrdiff_t (*count_equal)(const double *, double, ptrdiff_t) noexcept
 
-    bint is_usual(const Query *query)
+    bint is_common_case(const Query *query)
     const Kernels *choose_kernels(int is_portable)

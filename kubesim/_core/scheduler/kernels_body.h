@@ -1,15 +1,18 @@
-/* The kernels, included by kernels.h once per instruction set. Formulas: kubernetes/pkg/scheduler/framework/plugins. */
+/* The vectorized loops that filter and score all nodes for one Pod. kernels.h defines the types and macros, and includes this file once
+ * per instruction set; NAME() appends that set's suffix. Each array has one row per node, and a `vec` holds LANES rows. A row's "total"
+ * is the sum of its weighted scores, or -INFINITY if it is infeasible. Formulas: kubernetes/pkg/scheduler/framework/plugins. */
 
 #define vec NAME(vec)
 #define mask NAME(mask)
 #define INLINE static inline __attribute__((always_inline)) TARGET
 #define AT(array, row) (*(vec *)((array) + (row)))
 #define WHERE(m, a) ((vec)((mask)(m) & (mask)(a))) /* a where m holds, else 0 */
-#define CLOSED SPLAT(-INFINITY)
+#define INFEASIBLE SPLAT(-INFINITY)
 
 typedef double vec __attribute__((vector_size(8 * LANES), aligned(8)));
 typedef int64_t mask __attribute__((vector_size(8 * LANES), aligned(8)));
 
+/* The rows that have too little of a resource, or have reached their limit of Pods. */
 INLINE mask NAME(is_short)(const Query *query, int fit_count, ptrdiff_t row) {
     mask is_short = (mask)(AT(query->base, row) == SPLAT(INFINITY));
     for (int index = 0; index < fit_count; index++) {
@@ -25,8 +28,10 @@ INLINE vec NAME(fraction)(const Term *term, double request, ptrdiff_t row) {
     return LOWER(fraction, SPLAT(1.0));
 }
 
-/* The weighted mean of a score per resource that the node has. Least: (allocatable - requested) * 100 / allocatable. Most:
- * requested * 100 / allocatable. Ratio: the shape at that value; zeros are left out and the mean is rounded.
+/* The NodeResourcesFit score: the weighted mean of one score for each resource that the node has.
+ *   LeastAllocated: (allocatable - requested) * 100 / allocatable
+ *   MostAllocated: requested * 100 / allocatable
+ *   RequestedToCapacityRatio: `shape` at the MostAllocated score; zeros are left out and the mean is rounded.
  * The floor of a float64 quotient of integers below 2^53 is their integer quotient. */
 INLINE vec NAME(allocation_at)(const Query *query, ptrdiff_t row) {
     vec sum = SPLAT(0.0), weights = SPLAT(0.0);
@@ -49,7 +54,8 @@ INLINE vec NAME(allocation_at)(const Query *query, ptrdiff_t row) {
     return FLOOR(mean);
 }
 
-/* trunc((1 - deviation) * 100). The deviation of two fractions is half their distance; of more, the standard deviation. */
+/* The balance score, trunc((1 - deviation) * 100). The deviation of two fractions is half their distance, and that of more fractions is
+ * their standard deviation. */
 INLINE vec NAME(balance_at)(const Query *query, int with_pod, ptrdiff_t row) {
     vec fractions[TERMS_MAX], count = SPLAT(0.0), sum = SPLAT(0.0), low = SPLAT(1.0), high = SPLAT(0.0);
     for (int index = 0; index < query->balance_count; index++) {
@@ -76,25 +82,26 @@ INLINE vec NAME(balance_at)(const Query *query, int with_pod, ptrdiff_t row) {
     return FLOOR(balance);
 }
 
-/* 50 + (50 + after - before) / 2, weighted, without the constant 75. */
+/* The weighted NodeResourcesBalancedAllocation score, 50 + (50 + after - before) / 2, without its constant part of 75. */
 INLINE vec NAME(balance_gain)(const Query *query, vec after, ptrdiff_t row) {
     vec gain = (after - AT(query->base, row)) * 0.5;
     return FLOOR(gain) * query->balance_weight;
 }
 
+/* The general case of the resource filter and scores: any number of resources, and any strategy. */
 static TARGET void NAME(any_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
     for (ptrdiff_t row = start; row < end; row += LANES) {
         vec total = NAME(allocation_at)(query, row) * query->allocation_weight;
         if (query->balance_count) total += NAME(balance_gain)(query, NAME(balance_at)(query, 1, row), row);
-        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), CLOSED, total);
+        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), INFEASIBLE, total);
     }
 }
 
-/* Two resources that every node has, with two divisions in place of five where both scores see the same amounts (is_shared).
+/* The case of two resources that every node has. It needs two divisions instead of five if both scores read the same amounts.
  * 100 * fraction is within 2^-45 of the true value, and a true value that is no integer is at least 1 / allocatable > 2^-43 from the
  * next one. Adding 2^-44 before the floor therefore gives the integer quotient. */
 INLINE void NAME(two_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
-    const int shares = is_shared(query);
+    const int shares = scores_share_amounts(query);
     const Term first = query->balance[0], second = query->balance[1], *scored = query->allocation;
     const int is_least = query->strategy == LEAST_ALLOCATED;
     const double slope = is_least ? -100.0 : 100.0, offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
@@ -111,13 +118,13 @@ INLINE void NAME(two_resources)(const Query *query, double *restrict out, ptrdif
         other = other * slope + offset;
         vec mean = FLOOR(one) * share0 + (FLOOR(other) * share1 + margin); /* the margin absorbs the rounding of the shares */
         vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
-        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), CLOSED, total);
+        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), INFEASIBLE, total);
     }
 }
 
-/* The same for the usual Pod: both scores and the fit see the same two amounts, and the resources have equal weights.
- * A fraction exceeds 1 exactly where the Pod does not fit, and an infinite base closes its row by itself. */
-INLINE void NAME(usual_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
+/* The common case: the filter and both scores read the same two amounts, and the resources have equal weights.
+ * A fraction exceeds 1 exactly where the Pod does not fit, and an infinite base makes the total -INFINITY without a separate check. */
+INLINE void NAME(common_case_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
     const Term first = query->balance[0], second = query->balance[1];
     const int is_least = query->strategy == LEAST_ALLOCATED;
     const double slope = is_least ? -100.0 : 100.0, offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
@@ -130,30 +137,30 @@ INLINE void NAME(usual_resources)(const Query *query, double *restrict out, ptrd
         other = other * slope + offset;
         vec mean = (FLOOR(one) + FLOOR(other)) * 0.5;
         vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
-        AT(out, row) = SELECT(is_short, CLOSED, total);
+        AT(out, row) = SELECT(is_short, INFEASIBLE, total);
     }
 }
 
-/* Fit and both resource scores. */
+/* Write the totals of the resource filter and both resource scores, using the fastest variant that applies. */
 static TARGET void NAME(resources)(const Query *restrict query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
     if (!query->is_pair) NAME(any_resources)(query, out, start, end);
-    else if (is_usual(query)) NAME(usual_resources)(query, out, start, end);
+    else if (is_common_case(query)) NAME(common_case_resources)(query, out, start, end);
     else NAME(two_resources)(query, out, start, end);
 }
 
-/* The part of the resource pass that does not depend on the Pod's requests. */
+/* Write the part that does not depend on the Pod's requests: the balance score without the Pod, or INFINITY if no Pod fits. */
 static TARGET void NAME(base)(const Query *query, double *out, ptrdiff_t start, ptrdiff_t end) {
     for (ptrdiff_t row = start; row < end; row += LANES)
-        AT(out, row) = NAME(balance_at)(query, 0, row) - WHERE(AT(query->slots, row) < SPLAT(query->slots_min), CLOSED);
+        AT(out, row) = NAME(balance_at)(query, 0, row) - WHERE(AT(query->slots, row) < SPLAT(query->slots_min), INFEASIBLE);
 }
 
 static TARGET void NAME(reject)(double *totals, const uint8_t *is_rejected, ptrdiff_t size) {
-    for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(WIDEN(is_rejected + row) > 0, CLOSED);
+    for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(WIDEN(is_rejected + row) > 0, INFEASIBLE);
 }
 
 static TARGET void NAME(keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size) {
     for (ptrdiff_t row = 0; row < size; row += LANES)
-        AT(totals, row) += WHERE((mask)(AT(values, row) < SPLAT(low)) | (mask)(AT(values, row) > SPLAT(high)), CLOSED);
+        AT(totals, row) += WHERE((mask)(AT(values, row) < SPLAT(low)) | (mask)(AT(values, row) > SPLAT(high)), INFEASIBLE);
 }
 
 /* sums += (values * slope + offset) * factors; factors may be NULL. */
@@ -171,15 +178,15 @@ static TARGET void NAME(add_scaled)(double *totals, const double *raw, const dou
         vec value = HIGHER(AT(raw, row), SPLAT(scale.low));
         value = LOWER(value, SPLAT(scale.high)) + 0.5;
         value = scale.outer * ((scale.offset + scale.slope * FLOOR(value)) / scale.divisor);
-        AT(totals, row) += WHERE(AT(scored, row) > CLOSED, FLOOR(value) * scale.weight);
+        AT(totals, row) += WHERE(AT(scored, row) > INFEASIBLE, FLOOR(value) * scale.weight);
     }
 }
 
 /* The lowest and highest rounded raw score of the rows where `scored` is finite; low > high when there is none. */
 static TARGET void NAME(extremes)(const double *raw, const double *scored, Scale *scale, ptrdiff_t size) {
-    vec low = SPLAT(INFINITY), high = CLOSED;
+    vec low = SPLAT(INFINITY), high = INFEASIBLE;
     for (ptrdiff_t row = 0; row < size; row += LANES) {
-        vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == CLOSED)); /* NaN loses both comparisons */
+        vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == INFEASIBLE)); /* NaN loses both comparisons */
         low = LOWER(value, low);
         high = HIGHER(value, high);
     }
@@ -221,7 +228,7 @@ static const Kernels NAME(kernels) = {
 #undef INLINE
 #undef AT
 #undef WHERE
-#undef CLOSED
+#undef INFEASIBLE
 #undef NAME
 #undef LABEL
 #undef LANES

@@ -1,5 +1,6 @@
-/* The search for the best rows, included by kernels_body.h. A cheap pass bounds every total from above, and only the rows whose bound
- * reaches the best total so far are scored. The result is that of the full pass. */
+/* Find the nodes with the highest resource score without scoring every node exactly. kernels_body.h includes this file.
+ * Each array has one row per node, and a row's "total" is its weighted score. A cheap float32 pass computes an upper bound of every total,
+ * and only the rows whose bound reaches the best total so far are scored exactly. The best rows are the same as after a full pass. */
 
 #define fvec NAME(fvec)
 #define fmask NAME(fmask)
@@ -11,8 +12,9 @@
 typedef float fvec __attribute__((vector_size(8 * LANES), aligned(4)));
 typedef int32_t fmask __attribute__((vector_size(8 * LANES), aligned(4)));
 
-/* The total of usual_resources without its floors, which only lower it. The floor of the base raises it by less than half a point, and
- * float32 errs by less than a tenth of SLACK. Each block's highest bound goes to `maxima`. */
+/* Write an upper bound of each row's total to `bounds`, and the highest bound of each block to `maxima`.
+ * The bound is the formula of `common_case_resources` without its floors, which can only lower the total. It has two margins: half a
+ * point for the floor of the balance score without the Pod, and SLACK, which is more than ten times the rounding error of float32. */
 INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *maxima, ptrdiff_t size) {
     const Search search = *given;
     const float SLACK = 0x1p-10f, first = query->balance[0].request, second = query->balance[1].request;
@@ -26,9 +28,9 @@ INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *
             one += FAT(search.percent[0], row) * first;
             other += FAT(search.percent[1], row) * second;
             fvec bound = (one + other) * slope + ((before - FABS(one - other)) * gain + offset);
-            fmask is_open = FHIGHER(one, other) < FSPLAT(100.0f + SLACK);
-            for (int index = 0; index < search.mask_count; index++) is_open &= NARROW(search.masks[index] + row) == 0;
-            FAT(search.bounds, row) = bound = (fvec)((fmask)bound | ~is_open); /* NaN loses every comparison */
+            fmask is_feasible = FHIGHER(one, other) < FSPLAT(100.0f + SLACK);
+            for (int index = 0; index < search.mask_count; index++) is_feasible &= NARROW(search.masks[index] + row) == 0;
+            FAT(search.bounds, row) = bound = (fvec)((fmask)bound | ~is_feasible); /* NaN loses every comparison */
             high = FHIGHER(bound, high);
         }
         float maximum = high[0];
@@ -37,11 +39,11 @@ INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *
     }
 }
 
-/* The totals of the rows in a block whose bound reaches `least`, -INFINITY on most others, and their maximum. */
-INLINE double NAME(score_block)(const Query *query, const Search *search, double *totals, ptrdiff_t start, double least) {
+/* Score the rows of a block whose bound reaches `threshold`, and return the highest total. Groups without such a row get -INFINITY. */
+INLINE double NAME(score_block)(const Query *query, const Search *search, double *totals, ptrdiff_t start, double threshold) {
     for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
-        if (ANY(FAT(search->bounds, row) >= FSPLAT(least))) NAME(usual_resources)(query, totals, row, row + GROUP_ROWS);
-        else AT(totals, row) = AT(totals, row + LANES) = CLOSED;
+        if (ANY(FAT(search->bounds, row) >= FSPLAT(threshold))) NAME(common_case_resources)(query, totals, row, row + GROUP_ROWS);
+        else AT(totals, row) = AT(totals, row + LANES) = INFEASIBLE;
     }
     for (int index = 0; index < search->mask_count; index++) NAME(reject)(totals + start, search->masks[index] + start, BLOCK_ROWS);
     double maximum;
@@ -49,17 +51,18 @@ INLINE double NAME(score_block)(const Query *query, const Search *search, double
     return maximum;
 }
 
-/* Leave `maxima` and `totals` such that the best rows are those of the full pass: all, or without needs_ties at least the first. */
+/* Fill `maxima` and `totals` so that they have the same best rows as after a full pass. Without needs_ties, only the first of these
+ * rows is guaranteed. */
 static TARGET void NAME(search)(const Query *query, const Search *search, double *totals, double *maxima, ptrdiff_t size) {
     ptrdiff_t top = 0, block_count = size / BLOCK_ROWS;
     NAME(bound_totals)(query, search, maxima, size);
     for (ptrdiff_t block = 1; block < block_count; block++) top = maxima[block] > maxima[top] ? block : top;
     if (maxima[top] == -INFINITY) return;
-    double least = NAME(score_block)(query, search, totals, top * BLOCK_ROWS, maxima[top]); /* some row has this total */
+    double threshold = NAME(score_block)(query, search, totals, top * BLOCK_ROWS, maxima[top]); /* some row has this total */
     for (ptrdiff_t block = 0; block < block_count; block++) {
-        int is_candidate = maxima[block] >= least && maxima[block] > -INFINITY;
-        maxima[block] = is_candidate ? NAME(score_block)(query, search, totals, block * BLOCK_ROWS, least) : -INFINITY;
-        if (maxima[block] >= least) least = maxima[block] + !search->needs_ties; /* totals are integers */
+        int is_candidate = maxima[block] >= threshold && maxima[block] > -INFINITY;
+        maxima[block] = is_candidate ? NAME(score_block)(query, search, totals, block * BLOCK_ROWS, threshold) : -INFINITY;
+        if (maxima[block] >= threshold) threshold = maxima[block] + !search->needs_ties; /* totals are integers */
     }
 }
 

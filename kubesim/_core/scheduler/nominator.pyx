@@ -1,4 +1,7 @@
-"""The nominated Pods: each waits for the node on which it has preempted. Upstream: pkg/scheduler/backend/queue/nominator.go."""
+"""Track the nominated Pods. A Pod is nominated to a node when it has preempted Pods there and waits for them to terminate.
+
+A row is a node's index in the node table. Upstream: pkg/scheduler/backend/queue/nominator.go.
+"""
 
 from libc.stdint cimport int64_t
 
@@ -18,10 +21,10 @@ cdef class Nominator(dict):
         """Nominate a Pod to a node, in place of its earlier nomination."""
         self.remove(info.uid)
         if info.facts.demand is None and self.table is not None:
-            self.table.demand(info.facts)  # gives each of its resources a column
+            self.table.demand(info.facts)  # makes the table add a column for each resource that the Pod requests
         self[info.uid] = node_name
         self.by_node.setdefault(node_name, {})[info.uid] = info
-        return self.changed(info, node_name)
+        return self.record_change(info, node_name)
 
     cpdef int remove(self, uid) except -1:
         """Drop the nomination of a Pod, if it has one."""
@@ -32,9 +35,9 @@ cdef class Nominator(dict):
         cdef PodInfo info = pods.pop(uid)
         if not pods:
             del self.by_node[node_name]
-        return self.changed(info, node_name)
+        return self.record_change(info, node_name)
 
-    cdef int changed(self, PodInfo info, node_name) except -1:
+    cdef int record_change(self, PodInfo info, node_name) except -1:
         self.version += 1
         row = self.row_of.get(node_name)
         if row is not None:
@@ -44,7 +47,7 @@ cdef class Nominator(dict):
         return 0
 
     cdef Py_ssize_t row_of_pod(self, uid) except -2:
-        """The row that a Pod is nominated to, or -1."""
+        """Return the row that a Pod is nominated to, or -1."""
         node_name = (<dict> self).get(uid)
         return -1 if node_name is None else self.row_of.get(node_name, -1)
 
@@ -53,7 +56,7 @@ cdef class Nominator(dict):
         return (<dict> self).get(uid, "")
 
     def nomination(self, uid):
-        """Return the arguments of ``add`` for a nominated Pod, or None."""
+        """Return (``PodInfo``, node name) for a nominated Pod, or None."""
         node_name = (<dict> self).get(uid)
         return None if node_name is None else (self.by_node[node_name][uid], node_name)
 
@@ -67,7 +70,7 @@ cdef class Nominator(dict):
         return iter(list(self.by_node))
 
     def before(self, PodInfo info not None, node_name):
-        """Return the other Pods of at least this Pod's priority that are nominated to a node."""
+        """Return the other Pods that are nominated to a node and have at least the priority of ``info``."""
         cdef PodInfo other
         cdef int64_t priority = info.facts.priority
         return [other for other in self.on(node_name) if other.uid != info.uid and other.facts.priority >= priority]

@@ -1,3 +1,4 @@
+# Declarations for outcomes.pyx, which binds a Pod after its scheduling cycle, or requeues it and preempts for it.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -24,8 +25,8 @@ cdef class Outcomes:
     cdef Queue queue
     cdef Assumptions assumptions
     cdef Publisher publisher
-    cdef Backlog backlog  # None if every attempt is made
-    cdef object bindings  # the ``BindingCycles``
+    cdef Backlog backlog  # skips retries that would certainly fail; None if every retry is made
+    cdef object bindings  # the ``BindingCycles``, which run Permit, PreBind and Bind
     cdef readonly int64_t scheduled_count, failed_count
 
     cpdef int bind(self, QueuedPod queued, node_name) except -1

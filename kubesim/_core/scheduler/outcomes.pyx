@@ -1,4 +1,4 @@
-"""Act on the outcome of a scheduling cycle: bind the Pod, or requeue it and preempt for it. Every path of the loop ends here.
+"""Act on the outcome of a scheduling cycle: bind the Pod, or requeue it and preempt for it. Every scheduling attempt ends here.
 
 Upstream: pkg/scheduler/schedule_one.go (handleSchedulingFailure), framework/preemption/executor.go (prepareCandidate).
 """
@@ -16,17 +16,17 @@ from kubesim._core.scheduler.waiting cimport QueuedPod
 
 
 cdef class Publisher:
-    """The interface through which outcomes become visible: as API requests in a cluster, or in the log of a direct replay."""
+    """The interface that makes outcomes visible: as API requests in a cluster, or as log entries in a replay without an API server."""
 
     cpdef bint bind_at_once(self, PodInfo info) except -1:
-        """Bind an assumed Pod without a request, if that is possible; otherwise its binding cycle sends one."""
+        """Bind an assumed Pod without an API request, if possible. Return False if its binding cycle must send the request."""
         return False
 
     cpdef bound(self, PodInfo info, node_name):
-        """A Pod was bound."""
+        """Report that a Pod was bound."""
 
     cpdef skipped(self, PodInfo info):
-        """A terminating Pod was dropped from the queue."""
+        """Report that a terminating Pod was dropped from the queue."""
 
     cpdef failed(self, PodInfo info, Failure failure, bint is_queued):
         """Set a Pod's condition and its nominated node. ``is_queued`` is false if the Pod was deleted meanwhile."""
@@ -43,7 +43,7 @@ cdef class Publisher:
 
 @cython.final
 cdef class Outcomes:
-    """Changes the cache, the queue and the nominations, and tells the publisher. ``outcomes.pxd`` describes the arguments."""
+    """Updates the cache, the queue and the nominations, and notifies the publisher. ``outcomes.pxd`` describes the arguments."""
 
     def __init__(self, kernel, Queue queue not None, Assumptions assumptions not None, Publisher publisher not None, bindings):
         self.kernel, self.queue, self.assumptions, self.publisher, self.bindings = kernel, queue, assumptions, publisher, bindings
@@ -69,7 +69,7 @@ cdef class Outcomes:
         return 0
 
     cpdef int bound(self, QueuedPod queued, node_name) except -1:
-        """A binding has succeeded."""
+        """Count and publish a successful binding, and remove the Pod from the queue."""
         self.scheduled_count += 1
         self.queue.done(queued.info.uid)
         self.publisher.bound(queued.info, node_name)
@@ -79,8 +79,8 @@ cdef class Outcomes:
         """Requeue and report a popped Pod, and preempt for it if the failure has victims. ``copies`` is as for ``Queue.fail``."""
         if failure.nominated == "" and not failure.is_error and len(self.assumptions.nominator):
             self.assumptions.nominator.remove(queued.info.uid)
-        if failure.lacks_room and self.backlog is not None:
-            self.backlog.note_no_room(queued.info.facts, 1, 0)
+        if failure.lacks_resources and self.backlog is not None:
+            self.backlog.record_no_fit(queued.info.facts, 1, 0)
         self.queue.fail(queued, failure.plugins, self.kernel.now_ns, copies)
         self.report(queued, failure)
         if failure.nominated:
@@ -94,7 +94,7 @@ cdef class Outcomes:
         return 0
 
     cpdef int preempt(self, PodInfo info, node_name, tuple victims) except -1:
-        """Nominate a Pod in place of those of lower priority, and evict its victims."""
+        """Nominate a Pod to a node, clear the nominations of lower priority on that node, and evict the victims."""
         cdef Nominator nominator = self.assumptions.nominator
         cdef PodInfo other
         for other in nominator.on(node_name):
@@ -107,7 +107,7 @@ cdef class Outcomes:
         return 0
 
     cpdef int adopt_nomination(self, PodInfo info) except -1:
-        """Honour the node that a pending Pod's status names, unless the Pod has a nomination or a node already."""
+        """Nominate a pending Pod to its ``status.nominatedNodeName``, unless it is already nominated or assumed."""
         node_name = info.nominated_name()
         if node_name and info.uid not in self.assumptions.nominator and info.uid not in self.assumptions.cache.assumed:
             self.assumptions.nominator.add(info, node_name)

@@ -1,7 +1,9 @@
-"""The resource amounts of the node table, one row at a time: add or remove a Pod, and say why one does not fit.
+"""Resource accounting on one node at a time: add or remove a Pod's requests, and report why a Pod does not fit.
 
-``Rows`` is a view of the table's arrays (N rows, R resource columns) that records which rows changed.
-The reference implementation of ``FitKernel`` is ``NodeResourcesFit.filter_row``.
+``Rows`` is a view of the node table's arrays, which have one row per node, and it records which rows changed. A ``Demand`` holds a Pod's
+requests. ``FitKernel`` is the compiled NodeResourcesFit filter; its reference implementation is ``NodeResourcesFit.filter_row``.
+
+Dimension key: N rows, R resource columns.
 """
 
 cimport cython
@@ -11,15 +13,15 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 import numpy as np
 
 cdef enum:
-    NO_PLACE_BIT = 0            # in FitKernel's code: the node has its maximum of Pods
-    SHORTAGE_BIT = 1            # plus an index in the demand: too little of that resource is free
-    NEVER_BIT = 61              # the Pod requests more than is allocatable, so preemption cannot help
+    TOO_MANY_PODS_BIT = 0  # in FitKernel's code: the node has its maximum of Pods
+    SHORTAGE_BIT = 1       # plus an index in the demand: too little of that resource is free
+    UNRESOLVABLE_BIT = 61  # the Pod requests more than is allocatable, so preemption cannot help
 
-COUNT_BIT, COLUMN_BIT, HOPELESS_BIT = NO_PLACE_BIT, SHORTAGE_BIT, NEVER_BIT
+COUNT_BIT, COLUMN_BIT, HOPELESS_BIT = TOO_MANY_PODS_BIT, SHORTAGE_BIT, UNRESOLVABLE_BIT
 
 
 cdef class Rows:
-    """The arrays of a table; ``bind`` again when they were replaced."""
+    """Typed views of the node table's arrays. Call ``bind`` again whenever the table replaces them."""
 
     def __init__(self, allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N):
         self.bind(allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N)
@@ -36,16 +38,16 @@ cdef class Rows:
     cpdef int touch(self, Py_ssize_t row) except -1:
         """Record that a row changed."""
         if row < 0 or row >= self.count_N.shape[0]:
-            return no_such_row(self, row)
+            return raise_no_such_row(self, row)
         self.ring[self.position % RING_SIZE] = <int32_t> row
         self.position += 1
         return 0
 
     def add(self, Py_ssize_t row, Demand demand not None, int sign=1):
-        """Take a demand from a row, or give it back with ``sign=-1``."""
-        self.take(row, demand, sign)
+        """Add a Pod and its demand to what a row uses, or remove them with ``sign=-1``."""
+        self.add_usage(row, demand, sign)
 
-    cdef int take(self, Py_ssize_t row, Demand demand, int sign) except -1:
+    cdef int add_usage(self, Py_ssize_t row, Demand demand, int sign) except -1:
         cdef Py_ssize_t index
         self.touch(row)
         for index in range(demand.size):
@@ -57,9 +59,10 @@ cdef class Rows:
 
 
 cdef class Demand:
-    """What one Pod requests: amounts by column (zeros are left out), and cpu and memory with the defaults of scoring.
+    """The requests of one Pod, as amounts by resource column. Zero amounts are left out.
 
-    The nominal amounts count once the Pod is on a node, the scored ones while it is being scheduled.
+    Scoring assumes a default for containers that request no cpu (column 0) or memory (column 1), like upstream's NonZeroRequested. The
+    ``nominal`` amounts with these defaults count once the Pod is on a node; the ``scored`` ones count while it is being scheduled.
     """
 
     def __init__(self, columns, amounts, int64_t nominal0=0, int64_t nominal1=0, int64_t scored0=0, int64_t scored1=0):
@@ -97,12 +100,12 @@ cdef class Demand:
         return 0
 
     cdef bytes key(self):
-        """Equal for demands that fit and score alike."""
+        """Return a key that is equal for demands with the same amounts for filtering and scoring."""
         return (<char *> self.columns)[: (2 * self.size + 2) * sizeof(int64_t)]
 
     @cython.overflowcheck(False)
     cdef uint32_t fingerprint(self) noexcept:
-        """A hash of ``key``."""
+        """Return a 32-bit hash of ``key()``."""
         cdef uint64_t mixed = 0
         cdef Py_ssize_t index
         for index in range(2 * self.size + 2):
@@ -110,17 +113,20 @@ cdef class Demand:
         return mixed >> 32
 
     def items(self):
-        """The (column, amount) pairs, in the order given; bit ``COLUMN_BIT + index`` of a fit code refers to the pair at ``index``."""
+        """Return the (column, amount) pairs in order. Bit ``COLUMN_BIT + i`` of a ``FitKernel`` code refers to pair i."""
         return [(self.columns[index], self.amounts[index]) for index in range(self.size)]
 
     @property
     def nominal(self):
-        """The nominal amounts of columns 0 and 1."""
+        """The cpu and memory that count for scoring once the Pod is on a node."""
         return (self.nominal0, self.nominal1)
 
 
 cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int64_t *columns, Py_ssize_t count):
-    """The demand of ``requests[order[i]]`` in ``columns[i]``. The first two requests are cpu and memory, which need no default."""
+    """Return a demand that requests ``requests[order[i]]`` in column ``columns[i]``, for each i below ``count``.
+
+    ``requests[0]`` and ``requests[1]`` must be cpu and memory. Scoring uses them as they are, without defaults.
+    """
     cdef Demand demand = Demand.__new__(Demand)
     cdef Py_ssize_t index, size = 0
     for index in range(count):
@@ -137,17 +143,17 @@ cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int6
 
 
 cdef class FitKernel:
-    """NodeResourcesFit's reason code: 0 when the demand fits a row, otherwise one bit per reason."""
+    """The NodeResourcesFit filter for one demand. Its result is a code: 0 if the demand fits, and otherwise one bit per reason."""
 
     def __cinit__(self, Rows rows not None, Demand demand not None):
         self.rows, self.demand = rows, demand
 
     def at(self, Py_ssize_t row):
-        """The code of one row."""
+        """Return the code of one row."""
         return fit_code(self.rows, None, self.demand, row)
 
     def codes(self, const int64_t[:] rows, Rows extra=None):
-        """The codes of ``rows`` (int64), with what ``extra`` uses counted as used."""
+        """Return the codes of ``rows`` (int64). The Pods and resources in ``extra`` count as used too."""
         cdef Py_ssize_t index
         cdef Rows table = self.rows
         cdef Demand demand = self.demand
@@ -164,17 +170,17 @@ cdef inline int64_t fit_code(Rows rows, Rows extra, Demand demand, Py_ssize_t ro
     cdef int64_t allocatable, used
     cdef Py_ssize_t index, column
     if row < 0 or row >= rows.count_N.shape[0]:
-        return no_such_row(rows, row)
+        return raise_no_such_row(rows, row)
     cdef int64_t extra_count = 0 if extra is None else extra.count_N[row]
-    cdef int64_t code = <int64_t> (rows.count_N[row] + extra_count >= rows.count_max_N[row]) << NO_PLACE_BIT
+    cdef int64_t code = <int64_t> (rows.count_N[row] + extra_count >= rows.count_max_N[row]) << TOO_MANY_PODS_BIT
     for index in range(demand.size):
         column = demand.columns[index]
         allocatable = rows.allocatable_NR[row, column]
         used = rows.used_NR[row, column] + (extra.used_NR[row, column] if extra_count else 0)
         code |= <int64_t> (demand.amounts[index] > allocatable - used) << (SHORTAGE_BIT + index)
-        code |= <int64_t> (demand.amounts[index] > allocatable) << NEVER_BIT
+        code |= <int64_t> (demand.amounts[index] > allocatable) << UNRESOLVABLE_BIT
     return code
 
 
-cdef int no_such_row(Rows rows, Py_ssize_t row) except -1:
+cdef int raise_no_such_row(Rows rows, Py_ssize_t row) except -1:
     raise IndexError(f"row {row} of {rows.count_N.shape[0]}")

@@ -1,9 +1,10 @@
+# Declarations for pods.pyx: the scheduler's record of a Pod (PodInfo) and of its parsed spec (Facts).
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.placement cimport Demand
 
 
-cdef class Facts:  # ``PodFacts`` describes the public fields
+cdef class Facts:  # the subclass ``PodFacts`` describes the public fields
     cdef public object like, host_ports, preemption_policy, scheduler_name, node_rules, gates, group, claims, cached_terms
     cdef public Demand demand
     cdef public int64_t priority
@@ -19,17 +20,17 @@ cdef class Facts:  # ``PodFacts`` describes the public fields
 cdef class PodInfo:
     cdef public Facts facts
     cdef public object namespace, uid, node_name
-    cdef public object counted_as   # its ``group_key`` when the table last counted it
-    cdef public Py_ssize_t row      # -1 while it is on no node
-    cdef public int64_t started     # seconds since 1970; -1: read the start from the object
-    cdef public object gpus         # (its GPUs, the thousandths that it takes of each), or None
-    cdef int64_t gpu_share          # the thousandths of one GPU that its label requests; -1 until it is parsed
+    cdef public object counted_as  # its ``group_key`` when the table last counted it
+    cdef public Py_ssize_t row     # the row of its node in the node table; -1 while it is on no node
+    cdef public int64_t started    # its start time in seconds since 1970; -1 to read it from the object
+    cdef public object gpus        # (indexes of its GPUs, the thousandths that it uses of each), or None
+    cdef int64_t gpu_share         # the thousandths of one GPU that its label requests; -1 until it is parsed
     cdef object _obj, _key
-    cdef object start_text          # the status.startTime that ``start_value`` was parsed from
+    cdef object start_text         # the status.startTime that ``start_value`` was parsed from
     cdef int64_t start_value
-    # A Pod from a trace has no object until ``obj`` is read:
-    cdef object source              # builds it
-    cdef readonly Py_ssize_t index  # in the trace
+    # A Pod from a workload trace has no API object until ``obj`` is read:
+    cdef object source              # builds that object
+    cdef readonly Py_ssize_t index  # the Pod's index in the trace
     cdef PodInfo template           # a Pod with the same labels
     cdef object nominated           # its status.nominatedNodeName, or None
 

@@ -1,6 +1,7 @@
-"""The scheduler's work for each new Pod: its record, the cache key of its spec, and the sum of its requests.
+"""The scheduler's record of a Pod (``PodInfo``) and of its parsed spec (``Facts``), and the helpers that run for every new Pod.
 
-The reference implementation of the sum is ``kubesim.api.resources``.
+Pods that are replayed from a workload trace get their API object only when it is read, which is rarely necessary.
+The reference implementation of ``summed_requests`` is ``kubesim.api.resources``.
 """
 
 cimport cython
@@ -16,8 +17,8 @@ cdef extern from "Python.h":
 
 cdef enum:
     PARTS_MAX = 32
-    WHOLE_SECONDS = 19  # characters of an RFC 3339 time
-    DIGITS_MAX = 7  # times the largest factor below, it stays under the cap of ``amount_of``
+    WHOLE_SECONDS = 19  # the length of an RFC 3339 time up to its whole seconds
+    DIGITS_MAX = 7      # with the largest factor below, such a number stays under the limit that ``amount_of`` applies
 
 cdef tuple NO_ARGUMENTS = ()
 cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
@@ -28,22 +29,22 @@ cdef int64_t NO_START = 99991231235959  # a Pod that has not started counts as s
 
 
 cdef class Facts:
-    """The fields of ``PodFacts``. Those of a Pod that comes from columns get their spec only when it is read."""
+    """A parsed Pod spec, shared by equal Pods. This is the compiled base class of ``PodFacts``, which parses the spec."""
 
     cdef Facts derived(self, Demand demand, source, Py_ssize_t index):
-        """The facts of the Pod ``index`` of ``source``, which differs from this one only in its requests."""
+        """Return the parsed spec of Pod ``index`` of the trace ``source``, which differs from this one only in its requests."""
         cdef Facts other = Py_TYPE(self).tp_new(type(self), <PyObject *> NO_ARGUMENTS, NULL)  # ``__new__`` without its lookup
         other.host_ports, other.preemption_policy, other.scheduler_name = self.host_ports, self.preemption_policy, self.scheduler_name
         other.node_rules, other.gates, other.group, other.claims = self.node_rules, self.gates, self.group, self.claims
         other.priority, other.volume_count, other.features = self.priority, self.volume_count, self.features
         other.has_claims, other.has_pod_terms, other.cached_terms = self.has_claims, self.has_pod_terms, self.cached_terms
         other.demand, other.source, other.index = demand, source, index
-        PyObject_GC_UnTrack(<void *> other)  # it is in no cycle, and a replay holds very many
+        PyObject_GC_UnTrack(<void *> other)  # it is in no reference cycle, and a replay creates very many
         return other
 
     @property
     def spec(self):
-        """Any spec of these facts; its nodeName is not a fact."""
+        """The spec of one of the Pods that share this object. Ignore its nodeName, which differs between them."""
         if self._spec is None:
             self._spec = self.source.spec(self.index)
         return self._spec
@@ -66,9 +67,9 @@ cdef class Facts:
 
 @cython.no_gc
 cdef class PodInfo:
-    """One Pod: the object as last seen, and the facts of its spec. The node table sets ``row`` and ``counted_as`` while it holds the Pod.
+    """One Pod: its API object as last seen, and its parsed spec (``facts``).
 
-    A Pod that comes from columns gets its object only when ``obj`` is read.
+    The node table sets ``row`` and ``counted_as`` while the Pod is on a node. A Pod from a trace gets its object when ``obj`` is read.
     """
 
     __signature__ = signature(lambda obj, facts: None)
@@ -83,7 +84,7 @@ cdef class PodInfo:
         self.node_name = field(obj["spec"], "nodeName") or ""
 
     cdef PodInfo derived(self, Facts facts, uid, source, Py_ssize_t index):
-        """The pending Pod ``index`` of ``source``, which has the namespace and labels of this one."""
+        """Return a record for the pending Pod ``index`` of the trace ``source``, with the namespace and labels of this Pod."""
         cdef PodInfo other = PodInfo.__new__(PodInfo)
         other.facts, other.namespace, other.uid, other.node_name = facts, self.namespace, uid, ""
         other.row = other.started = other.gpu_share = -1
@@ -91,7 +92,7 @@ cdef class PodInfo:
         return other
 
     cpdef PodInfo copy(self):
-        """The same Pod on no row of the table."""
+        """Return a new record of the same Pod, which is not on any row of the node table."""
         cdef PodInfo other
         if self._obj is None:
             other = self.template.derived(self.facts, self.uid, self.source, self.index)
@@ -102,7 +103,7 @@ cdef class PodInfo:
         return other
 
     cdef PodInfo nominated_to(self, node_name):
-        """A new record of this pending Pod, whose status names another nominated node."""
+        """Return a new record of this pending Pod with ``status.nominatedNodeName`` set to ``node_name``."""
         cdef PodInfo other = self.copy()
         other.nominated = node_name
         if other._obj is not None:
@@ -110,7 +111,7 @@ cdef class PodInfo:
         return other
 
     cdef object nominated_name(self):
-        """``status.nominatedNodeName``; None or "" without one."""
+        """Return ``status.nominatedNodeName``; None or "" if it is not set."""
         return self.nominated if self._obj is None else field(field(self._obj, "status"), "nominatedNodeName")
 
     cdef bint is_being_deleted(self) except -1:
@@ -118,7 +119,7 @@ cdef class PodInfo:
 
     @property
     def obj(self):
-        """The Pod."""
+        """The Pod's API object."""
         if self._obj is None:
             self._obj = self.source.object_of(self)
         return self._obj
@@ -155,7 +156,7 @@ cdef class PodInfo:
         return self.nominated_name() or ""
 
     cpdef tuple group_key(self):
-        """What selectors can see of the Pod: namespace, labels, and whether it is terminating."""
+        """Return everything that a selector can match on: (namespace, label items, whether the Pod is terminating)."""
         if self._obj is None:
             return self.template.counted_as
         metadata = self._obj["metadata"]
@@ -163,7 +164,7 @@ cdef class PodInfo:
         return self.namespace, tuple(labels.items()) if labels else (), bool(field(metadata, "deletionTimestamp"))
 
     cpdef int64_t start_number(self) except -1:
-        """A number that orders Pods as their start times do, in whole seconds."""
+        """Return a number that sorts Pods by their start time, to whole seconds."""
         if self.started >= 0:
             return self.started
         text = field(field(self._obj, "status"), "startTime")
@@ -174,41 +175,45 @@ cdef class PodInfo:
         return self.start_value
 
     def owner(self):
-        """(kind, name) of the controller, or None."""
+        """Return the (kind, name) of the Pod's controller, or None."""
         for reference in field(self.obj["metadata"], "ownerReferences") or ():
             if field(reference, "controller"):
                 return reference["kind"], reference["name"]
         return None
 
     def is_like(self, PodInfo other not None):
-        """Whether no built-in plugin can tell two Pods apart, and neither is terminating or has a nominated node."""
+        """Return whether all built-in plugins treat the two Pods the same, and neither is terminating or nominated."""
         if self.facts is not other.facts or self.namespace != other.namespace or self.node_name != other.node_name:
             return False
         if self._obj is None and other._obj is None:
             return self.template is other.template and not self.nominated and not other.nominated
-        mine, its = self.obj["metadata"], other.obj["metadata"]
+        metadata_a, metadata_b = self.obj["metadata"], other.obj["metadata"]
         for name in ("labels", "ownerReferences"):
-            if field(mine, name) is not field(its, name) and field(mine, name) != field(its, name):
+            if field(metadata_a, name) is not field(metadata_b, name) and field(metadata_a, name) != field(metadata_b, name):
                 return False
-        return is_ordinary(self.obj) and is_ordinary(other.obj)
+        return is_neither_terminating_nor_nominated(self.obj) and is_neither_terminating_nor_nominated(other.obj)
 
     def __repr__(self):
         return f"<PodInfo {self.key} on {self.node_name or 'no node'}>"
 
 
 cdef inline object field(mapping, name):
-    """A field of a mapping that may be None."""
+    """Return ``mapping.get(name)``, or None if ``mapping`` is None."""
     if type(mapping) is dict:
         return (<dict> mapping).get(name)
     return None if mapping is None else mapping.get(name)
 
 
-cdef bint is_ordinary(pod) except -1:
+cdef bint is_neither_terminating_nor_nominated(pod) except -1:
+    """Return whether a Pod object is neither terminating nor nominated to a node."""
     return not field(pod["metadata"], "deletionTimestamp") and not field(field(pod, "status"), "nominatedNodeName")
 
 
 def identity_key(spec, tuple parts not None, tuple scalars not None):
-    """A key that is equal for specs whose ``parts`` are identical and whose ``scalars`` are equal. The caller keeps the parts alive."""
+    """Return a cache key for a spec. The fields named in ``parts`` are compared by identity, and those in ``scalars`` by value.
+
+    The key contains addresses, so the caller must keep the spec's parts alive for as long as it uses the key.
+    """
     cdef void *addresses[PARTS_MAX]
     cdef Py_ssize_t index
     if len(parts) > PARTS_MAX:
@@ -221,9 +226,9 @@ def identity_key(spec, tuple parts not None, tuple scalars not None):
 
 
 def summed_requests(containers, amount_of, cpu_default, memory_default):
-    """The containers' requests by resource, and (cpu, memory) with a default for each container that requests none.
+    """Return the containers' summed requests by resource, and (cpu, memory) with a default for each container that requests none.
 
-    ``amount_of(name, quantity)`` reads all but the usual spellings.
+    Simple quantities such as "100m" or "2Gi" are parsed here. ``amount_of(name, quantity)`` is called for all others.
     """
     cdef dict total = {}
     cdef int64_t amount
@@ -231,15 +236,15 @@ def summed_requests(containers, amount_of, cpu_default, memory_default):
     for container in containers:
         requests = field(field(container, "resources"), "requests") or {}
         for name, value in requests.items():
-            amount = usual_amount(value, MILLICORE_FACTORS if name == "cpu" else UNIT_FACTORS) if type(value) is str else -1
+            amount = parse_simple_quantity(value, MILLICORE_FACTORS if name == "cpu" else UNIT_FACTORS) if type(value) is str else -1
             total[name] = total.get(name, 0) + (amount if amount >= 0 else amount_of(name, value))
         cpu += 0 if "cpu" in requests else cpu_default
         memory += 0 if "memory" in requests else memory_default
     return total, (cpu + total.get("cpu", 0), memory + total.get("memory", 0))
 
 
-cdef int64_t usual_amount(str text, dict factors) except -2:
-    """The value of a few digits and one of these suffixes; -1 for any other text."""
+cdef int64_t parse_simple_quantity(str text, dict factors) except -2:
+    """Parse a quantity of up to DIGITS_MAX digits followed by a suffix in ``factors``. Return -1 for any other string."""
     cdef Py_ssize_t count = 0
     cdef int64_t number = 0
     cdef Py_UCS4 character

@@ -1,4 +1,9 @@
-"""The scheduling queue, as ``SchedulingQueue`` describes it. The reference is in tests/property/test_scheduler_queue.py."""
+"""The scheduling queue: its active, back-off, unschedulable and gated Pods. The subclass ``SchedulingQueue`` describes its behaviour.
+
+A Pod is *in flight* from ``pop`` until its attempt ends. A ``Cohort`` is one queue entry that stands for many unschedulable Pods; the
+``Backlog`` selects those of them that are worth retrying. ``QueuedPod.place`` says in which part of the queue an entry is.
+The reference implementation is in tests/property/test_scheduler_queue.py.
+"""
 
 from libc.stdint cimport int64_t
 
@@ -10,7 +15,7 @@ from kubesim._core.scheduler.waiting cimport Cohort, Ordering, QueuedPod, Unsche
 from kubesim._core.scheduler import waiting as places
 
 cdef enum:
-    EVENTS_KEPT = 1024  # recorded events that no Pod in flight needs are dropped when there are so many
+    EVENTS_KEPT = 1024  # recorded events that no Pod in flight needs are dropped once there are more than this
 
 cdef int64_t SECOND = 1_000_000_000
 cdef object GONE = places.GONE, ACTIVE = places.ACTIVE, BACKOFF = places.BACKOFF, ERROR_BACKOFF = places.ERROR_BACKOFF
@@ -18,12 +23,12 @@ cdef object WAITING = places.WAITING, GATED = places.GATED, IN_FLIGHT = places.I
 
 
 cdef object gate_group(QueuedPod queued):
-    """The plugin whose events may let a gated Pod in; None if only an update of the Pod can."""
+    """Return the plugin whose events may ungate a Pod, or None if only an update of the Pod can."""
     return None if getattr(queued.gate[1], "needs_pod_update", False) else queued.gate[0]
 
 
 cdef class Queue:
-    """``queue.pxd`` describes the arguments. Operations are O(log n) unless they say otherwise."""
+    """The compiled base class of ``SchedulingQueue``. ``queue.pxd`` describes the arguments. Operations are O(log n) unless noted."""
 
     def __init__(self, config, gate, hints, int64_t start_ns, sort_key, backlog):
         self.gate, self.hints, self.start_ns = gate, hints, start_ns
@@ -34,7 +39,7 @@ cdef class Queue:
         self.active, self.backoff, self.error_backoff = PodHeap(self.ordering), PodHeap(self.ordering), PodHeap(self.ordering)
         self.recorded = []
 
-    # ---- in and out ----------------------------------------------------------------------------------------------------------
+    # ---- adding and removing Pods --------------------------------------------------------------------------------------------
 
     def __len__(self):
         return len(self.pods)
@@ -43,16 +48,16 @@ cdef class Queue:
         return iter(self.pods.values())
 
     def get(self, uid):
-        """The Pod, wherever in the queue or in flight, or None."""
+        """Return a Pod that is in the queue or in flight, or None."""
         return self.pods.get(uid)
 
     cpdef int add(self, PodInfo info, int64_t now_ns) except -1:
         """Add a new pending Pod."""
         self.pods[info.uid] = queued = new_entry(QueuedPod, info, now_ns)
-        return self.enter(queued)
+        return self.enqueue_active(queued)
 
     cpdef int update(self, PodInfo info, changes, old, int64_t now_ns) except -1:
-        """A Pod of the queue was changed; ``changes`` are its own events."""
+        """Store the new state of a queued Pod. ``changes`` are the events that describe the update, and ``old`` is the old object."""
         cdef QueuedPod queued = self.pods[info.uid]
         events = [(event, old, info.obj) for event in changes]
         if queued.place is WAITING:
@@ -65,25 +70,25 @@ cdef class Queue:
         if queued.place is IN_FLIGHT:
             self.recorded.extend([(info.uid, event) for event in events])
         elif queued.place is GATED:
-            self.enter(queued)
+            self.enqueue_active(queued)
         elif before.facts.priority != info.facts.priority and queued.place is not PARKED:
             self.push(queued, queued.place)
         return 0
 
     def remove(self, uid):
-        """The Pod is gone, or bound by another scheduler; unknown ones are ignored."""
+        """Remove a Pod that was deleted, or bound by another scheduler. An unknown uid is ignored."""
         cdef QueuedPod queued = self.pods.pop(uid, None)
         if queued is not None:
             if queued.place is WAITING:
                 self.waiting.remove(queued)
             elif queued.place is IN_FLIGHT:
-                self.land(uid)
+                self.end_flight(uid)
             elif queued.gate is not None:
                 del self.gated[gate_group(queued)][uid]
             queued.place, queued.ticket = GONE, 0
 
     cpdef QueuedPod pop(self, int64_t now_ns):
-        """The next Pod to try; it is in flight until ``done``, ``fail`` or ``park``. None when there is none."""
+        """Return the next Pod to schedule, or None. The Pod is in flight until ``done``, ``fail`` or ``park`` is called."""
         cdef QueuedPod entry, queued
         self.flush(now_ns)
         while True:
@@ -96,78 +101,78 @@ cdef class Queue:
             if type(entry) is Cohort:
                 queued = self.waiting.take_from(<Cohort> entry, now_ns)
                 if (<Cohort> entry).sequence == EMPTY:
-                    entry.ticket = 0
+                    entry.ticket = 0  # removes the empty cohort from its heap
                 if queued is not None and self.gate is not None and self.gate(queued.info) is not None:
-                    self.enter(queued)
+                    self.enqueue_active(queued)
                     continue
             if queued is not None:
-                self.take_off(queued)
+                self.begin_flight(queued)
                 return queued
 
     def has_active(self):
-        """Whether ``pop_alike`` has anything to look at."""
+        """Return whether the active queue has an entry."""
         return self.active.first() is not None
 
     def pop_alike(self, is_alike, Py_ssize_t count_max):
-        """The Pods that ``pop`` would give next, as long as they are active and alike."""
+        """Pop and return up to ``count_max`` Pods from the active queue, stopping at the first that ``is_alike`` rejects."""
         cdef list found = []
         while len(found) < count_max:
             queued = self.active.first()
             if queued is None or type(queued) is Cohort or not is_alike(queued.info):
                 break
-            self.take_off(queued)
+            self.begin_flight(queued)
             found.append(queued)
         return found
 
     cpdef QueuedPod take(self, uid):
-        """Take a Pod out of turn, as ``pop`` would; None if it is unknown, gated or in flight."""
+        """Pop one particular Pod, wherever it is in the queue. Return None if it is unknown, gated or in flight."""
         cdef QueuedPod queued = self.pods.get(uid)
         if queued is None or queued.place is GATED or queued.place is IN_FLIGHT:
             return None
         if queued.place is WAITING:
             self.waiting.remove(queued)
-        self.take_off(queued)
+        self.begin_flight(queued)
         return queued
 
-    cdef int take_off(self, QueuedPod queued) except -1:
-        """Its entry in a heap becomes stale, and events are recorded for it from now on."""
+    cdef int begin_flight(self, QueuedPod queued) except -1:
+        """Mark a Pod as in flight. Its heap item becomes stale, and events are recorded for it from now on."""
         queued.place, queued.ticket = IN_FLIGHT, 0
         queued.attempts += 1
-        self.in_flight[queued.info.uid] = self.recorded_start + len(self.recorded)
+        self.in_flight[queued.info.uid] = self.recorded_offset + len(self.recorded)
         return 0
 
-    cdef int land(self, uid) except -1:
-        """Stop recording for a Pod; unknown ones are ignored."""
+    cdef int end_flight(self, uid) except -1:
+        """Stop recording events for a Pod, and drop the events that no Pod needs any more. An unknown uid is ignored."""
         self.in_flight.pop(uid, None)
         if self.recorded and (not self.in_flight or len(self.recorded) > EVENTS_KEPT):
-            first = next(iter(self.in_flight.values()), self.recorded_start + len(self.recorded))
-            del self.recorded[: first - self.recorded_start]
-            self.recorded_start = first
+            first = next(iter(self.in_flight.values()), self.recorded_offset + len(self.recorded))
+            del self.recorded[: first - self.recorded_offset]
+            self.recorded_offset = first
         return 0
 
     cpdef int done(self, uid) except -1:
-        """The Pod in flight was bound. It leaves the queue."""
+        """Remove an in-flight Pod that was bound."""
         cdef QueuedPod queued = self.pods.pop(uid, None)
         if queued is not None:
             queued.place = GONE
-        return self.land(uid)
+        return self.end_flight(uid)
 
     def park(self, QueuedPod queued not None):
-        """The Pod in flight waits until ``take`` or ``activate``: another Pod of its gang waits in its place."""
-        self.land(queued.info.uid)
+        """Set an in-flight Pod aside until ``take`` or ``activate``. Another Pod of its gang waits in the queue for the whole gang."""
+        self.end_flight(queued.info.uid)
         queued.place = PARKED
 
     cpdef int fail(self, QueuedPod queued, tuple plugins, int64_t now_ns, int64_t copies=1) except -1:
-        """The Pod in flight was rejected by ``plugins``, or without any had an error, which is retried after a back-off.
+        """Requeue an in-flight Pod that ``plugins`` rejected. Empty ``plugins`` mean an error, which is retried after a back-off.
 
-        The screen holds it until ``copies`` of it fit. With 0 it is not screened.
+        The backlog skips the Pod's retries until ``copies`` such Pods fit. With ``copies=0``, only the queueing hints decide.
         """
         if queued.place is not IN_FLIGHT:  # it was removed meanwhile
             return 0
         uid = queued.info.uid
-        recorded = self.recorded[self.in_flight[uid] - self.recorded_start :] if self.recorded else ()
-        events = [event for about, event in recorded if about in ("", uid)]
-        self.land(uid)
+        recorded = self.recorded[self.in_flight[uid] - self.recorded_offset :] if self.recorded else ()
+        events = [event for target_uid, event in recorded if target_uid in ("", uid)]
+        self.end_flight(uid)
         queued.timestamp_ns, queued.plugins = now_ns, plugins
         if not plugins:
             queued.error_count += 1
@@ -181,7 +186,7 @@ cdef class Queue:
     # ---- events --------------------------------------------------------------------------------------------------------------
 
     cdef bint reads_objects(self) except -1:
-        """Whether ``event`` may look at the objects of an event of a Pod."""
+        """Return whether ``event`` may read the old and new objects of a Pod event. If not, the caller need not build them."""
         if self.waiting.single_count() or self.in_flight or self.gated:
             return True
         return self.waiting.backlog is not None and self.waiting.backlog.follows_pods
@@ -190,37 +195,38 @@ cdef class Queue:
         """Requeue the waiting Pods that an event may help, except the one with the uid ``but``; return how many entries moved."""
         cdef QueuedPod queued
         cdef Py_ssize_t moved = 0
-        for queued in self.waiting.helped_by(event, old, new, but) if self.waiting.members or self.waiting.size else ():
-            self.waiting.remove(queued)
-            self.requeue(queued, now_ns)
-            moved += 1
+        if self.waiting.members or self.waiting.size:
+            for queued in self.waiting.helped_by(event, old, new, but):
+                self.waiting.remove(queued)
+                self.requeue(queued, now_ns)
+                moved += 1
         if not (self.in_flight or self.gated):
             return moved
-        if self.hinted is None:
-            self.hinted = self.hints.events()
-        if event not in self.hinted:
+        if self.hinted_events is None:
+            self.hinted_events = self.hints.events()
+        if event not in self.hinted_events:
             return moved
-        happened = (event, old, new)
+        event_record = (event, old, new)
         if self.in_flight:
-            self.recorded.append(("", happened))
-        for pods in [pods for plugin, pods in self.gated.items() if plugin is not None]:  # O(these Pods)
-            for queued in [each for each in pods.values() if self.hints.may_help(each, happened)]:
-                self.enter(queued)
+            self.recorded.append(("", event_record))
+        for pods in [pods for plugin, pods in self.gated.items() if plugin is not None]:  # O(gated Pods)
+            for queued in [each for each in pods.values() if self.hints.may_help(each, event_record)]:
+                self.enqueue_active(queued)
                 moved += queued.place is ACTIVE
         return moved
 
     def activate(self, uids):
-        """Try these Pods as soon as possible if they wait for an event, the end of a back-off or their gang; others are left alone."""
+        """Move these Pods to the active queue if they are unschedulable, backing off or parked. Other Pods are ignored."""
         cdef QueuedPod queued
         for uid in uids:
             queued = self.pods.get(uid)
             if queued is not None and queued.place in (WAITING, BACKOFF, ERROR_BACKOFF, PARKED):
                 if queued.place is WAITING:
                     self.waiting.remove(queued)
-                self.enter(queued)
+                self.enqueue_active(queued)
 
     cpdef int flush(self, int64_t now_ns) except -1:
-        """Move what has waited long enough; amortized O(log n) per moved Pod."""
+        """Requeue the Pods whose back-off has ended or that have been unschedulable for too long. Amortized O(log n) per Pod."""
         self.end_backoffs(self.backoff, now_ns)
         self.end_backoffs(self.error_backoff, now_ns)
         while self.waiting.size and self.flush_ns(self.waiting.oldest()) <= now_ns:
@@ -231,14 +237,14 @@ cdef class Queue:
 
     cdef int end_backoffs(self, PodHeap heap, int64_t now_ns) except -1:
         while heap.size and heap.first() is not None and heap.items[0].end_ns <= now_ns:
-            self.enter(heap.first())
+            self.enqueue_active(heap.first())
         return 0
 
     cdef bint is_backing_off(self) except -1:
         return self.backoff.first() is not None or self.error_backoff.first() is not None
 
     cdef int64_t deadline_ns(self) except -2:
-        """When ``flush`` will next have something to do; -1 for never."""
+        """Return the time at which ``flush`` will next have a Pod to move, or -1 for never."""
         cdef int64_t first_ns = self.flush_ns(self.waiting.oldest()) if self.waiting.size else -1
         return earlier_ns(self.error_backoff, earlier_ns(self.backoff, first_ns))
 
@@ -248,19 +254,19 @@ cdef class Queue:
         return self.is_backing_off()
 
     def next_deadline_ns(self):
-        """When ``flush`` will have something to do, if nothing else happens; None: never."""
+        """Return the time at which ``flush`` will next have a Pod to move if nothing else happens, or None for never."""
         cdef int64_t first_ns = self.deadline_ns()
         return None if first_ns < 0 else first_ns
 
     cpdef bint has_ready(self, int64_t now_ns) except -1:
-        """Whether ``pop`` would give a Pod, or has a cohort to screen."""
+        """Return whether the active or the back-off queue has an entry. ``pop`` may still return None if it is a cohort."""
         self.flush(now_ns)
         return self.active.first() is not None or self.backoff.first() is not None
 
-    # ---- places --------------------------------------------------------------------------------------------------------------
+    # ---- moving between the heaps --------------------------------------------------------------------------------------------
 
-    cdef int enter(self, QueuedPod queued) except -1:
-        """Let the gates decide, then enter the active heap."""
+    cdef int enqueue_active(self, QueuedPod queued) except -1:
+        """Run PreEnqueue for an entry, and add it to the active heap or to the gated Pods."""
         if queued.gate is not None:
             self.gated[gate_group(queued)].pop(queued.info.uid, None)
         queued.gate = None if self.gate is None or type(queued) is Cohort else self.gate(queued.info)
@@ -271,8 +277,8 @@ cdef class Queue:
         return 0
 
     cdef int requeue(self, QueuedPod queued, int64_t now_ns) except -1:
-        """To the back-off if it is not over, else to the active heap."""
-        return self.push(queued, BACKOFF) if self.backoff_end_ns(queued) > now_ns else self.enter(queued)
+        """Move an entry to the back-off heap if its back-off has not ended, and otherwise to the active heap."""
+        return self.push(queued, BACKOFF) if self.backoff_end_ns(queued) > now_ns else self.enqueue_active(queued)
 
     cdef int push(self, QueuedPod queued, place) except -1:
         self.ticket += 1
@@ -282,17 +288,17 @@ cdef class Queue:
         return (self.backoff if place is BACKOFF else self.error_backoff).push(queued, self.backoff_end_ns(queued))
 
     cdef int64_t backoff_end_ns(self, QueuedPod queued) noexcept:
-        """Rounded down to a whole second, as upstream does."""
+        """Return when an entry's back-off ends, rounded down to a whole second as upstream does."""
         return (queued.timestamp_ns + self.ordering.backoff_ns(queued)) // SECOND * SECOND
 
     cdef int64_t flush_ns(self, QueuedPod queued) noexcept:
-        """The first check after the Pod has waited for longer than the maximum."""
+        """Return the time of the first periodic flush after an entry has been unschedulable for longer than the maximum."""
         cdef int64_t over_ns = queued.timestamp_ns + self.waiting_max_ns - self.start_ns
         return self.start_ns + (over_ns // self.flush_period_ns + 1) * self.flush_period_ns
 
 
 cdef inline int64_t earlier_ns(PodHeap heap, int64_t time_ns) except -2:
-    """The earlier of a time, which is -1 for never, and the end of the first back-off in a heap."""
+    """Return the earlier of ``time_ns`` and the end of the first back-off in a heap. -1 means never."""
     if heap.size and heap.first() is not None and (time_ns < 0 or heap.items[0].end_ns < time_ns):
         return heap.items[0].end_ns
     return time_ns

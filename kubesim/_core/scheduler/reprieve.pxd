@@ -1,3 +1,4 @@
+# Declarations for reprieve.pyx, which selects the victims of a preemption. Dimension key: W resource columns.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -6,38 +7,38 @@ from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.room cimport Rooms
 
 
-cdef struct Measures:      # of the victims on one node; nodes are compared by these in order, and the lowest wins
-    int64_t violations     # victims whose eviction violates a PodDisruptionBudget
-    int64_t highest        # priority
-    int64_t priority_sum   # each made positive, so that fewer victims have a lower sum
+cdef struct VictimStats:  # describes the victims on one node; nodes are compared by these fields in order, and the lowest wins
+    int64_t violations     # the number of victims whose eviction violates a PodDisruptionBudget
+    int64_t highest        # the highest priority of a victim
+    int64_t priority_sum   # each priority is offset to be non-negative, so that fewer victims have a lower sum
     int64_t count
-    int64_t negated_start  # of the earliest victim with the highest priority
+    int64_t negated_start  # the negated start time of the earliest victim with the highest priority
 
 
 @cython.final
 cdef class Lineup:
     cdef readonly object node_name
-    cdef readonly list pods          # in the order of reprieve
+    cdef readonly list pods          # in the order in which they are considered for being spared
     cdef Py_ssize_t row
-    cdef Py_ssize_t violating_count  # evicting any of the first so many Pods violates a budget
-    cdef int64_t priority            # all the Pods are below it
-    cdef int64_t built_at            # the clock of ``Evictable.changes``
+    cdef Py_ssize_t violating_count  # this many Pods at the start of ``pods`` cannot be evicted without violating a PodDisruptionBudget
+    cdef int64_t priority            # the preemptor's priority; all of ``pods`` have a lower one
+    cdef int64_t built_at            # the clock of ``Evictable.changes`` when this was built
     cdef Py_ssize_t width
-    cdef int64_t *numbers            # for each Pod: its priority, its start, and its ``width`` requests
+    cdef int64_t *pod_fields         # for each Pod: its priority, its start time, and its ``width`` requests
 
 
 @cython.final
 cdef class Evictable:
     cdef readonly Rooms rooms
-    cdef object budgets      # has ``version()``, ``exist()`` and ``order(pods)``
+    cdef object budgets          # the PodDisruptionBudgets; has ``version()``, ``exist()`` and ``order(pods)``
     cdef object budgets_version
     cdef bint has_budgets
-    cdef RowChanges changes  # also follows start times
-    cdef dict by_priority    # a list of Lineups by row
-    cdef int64_t layout      # of ``rooms``
+    cdef RowChanges changes      # also tracks changes of the Pods' start times
+    cdef dict by_priority        # preemptor's priority -> a list with the ``Lineup`` (or None) of each row
+    cdef int64_t layout_version  # the value of ``Rooms.layout_version`` for which ``by_priority`` is valid
 
-    cdef list below(self, int64_t priority)
-    cdef Lineup lineup(self, list lineups, Py_ssize_t row, int64_t priority)
+    cdef list for_priority(self, int64_t priority)
+    cdef Lineup pods_on(self, list pods_by_row, Py_ssize_t row, int64_t priority)
 
 
 @cython.final
@@ -46,11 +47,11 @@ cdef class Reprieve:
     cdef Demand demand
     cdef int64_t gpu_need
 
-    cdef int select(self, Lineup lineup, const int64_t *room_W, Measures *measures, list victims) except -1
-    cdef tuple victims_in(self, Lineup lineup, const int64_t *room_W)
+    cdef int select(self, Lineup node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1
+    cdef tuple victims_in(self, Lineup node_pods, const int64_t *available_W)
 
 
-cdef inline bint is_better(const Measures *one, const Measures *other) noexcept:
+cdef inline bint is_better(const VictimStats *one, const VictimStats *other) noexcept:
     if one.violations != other.violations:
         return one.violations < other.violations
     if one.highest != other.highest:

@@ -1,8 +1,10 @@
-"""Select the victims of a preemption on a node where only amounts decide. The reference is ``dry_runs.try_on_table``.
+"""Select the victims of a preemption on one node, for preemptors whose fit depends only on resource amounts.
 
-All Pods of lower priority are taken off the node. Then each is *reprieved*, the most important first, if the preemptor still fits.
+As upstream does, this first removes all Pods of lower priority from the node. It then *reprieves* (adds back) each Pod, the most important
+first, if the preemptor still fits. The remaining Pods are the victims. The reference implementation is ``dry_runs.try_on_table``.
+Upstream: plugins/defaultpreemption/default_preemption.go (SelectVictimsOnNode).
 
-Dimension key: K rows, W resources (see room.pyx). Upstream: plugins/defaultpreemption/default_preemption.go (SelectVictimsOnNode).
+Dimension key: K rows (nodes) of the node table, W resource columns (as in ``AvailabilityCache``).
 """
 
 cimport cython
@@ -19,169 +21,174 @@ import numpy as np
 
 from kubesim._core.support.memo import make_room
 
-cdef enum:  # the numbers of a Pod in a Lineup
+cdef enum:  # the offsets within one Pod's part of ``Lineup.pod_fields``
     PRIORITY, START, REQUESTS
 
 cdef enum:
     PRIORITIES_MAX = 16
     INSERTION_SORT_MAX = 48
 
-cdef int64_t PRIORITY_OFFSET = 2147483648LL
+cdef int64_t PRIORITY_OFFSET = 2147483648LL  # 2^31, which makes every int32 priority non-negative
 
 
 @cython.final
 @cython.no_gc
 cdef class Lineup:
-    """The Pods below a priority on one node, as they were at one time. A new one replaces it when they change."""
+    """A snapshot of the Pods on one node whose priority is below a preemptor's. It is replaced, not updated, when they change."""
 
     def __dealloc__(self):
-        PyMem_Free(self.numbers)
+        PyMem_Free(self.pod_fields)
 
 
-cdef Lineup new_lineup(list pods, Py_ssize_t width):
-    cdef Lineup lineup = Lineup.__new__(Lineup)
+cdef Lineup new_evictable_pods(list pods, Py_ssize_t width):
+    cdef Lineup node_pods = Lineup.__new__(Lineup)
     cdef size_t size = len(pods) * (REQUESTS + width) * sizeof(int64_t)
     cdef PodInfo pod
-    lineup.pods, lineup.width = pods, width
-    lineup.numbers = <int64_t *> PyMem_Malloc(size)
-    if not lineup.numbers:
+    node_pods.pods, node_pods.width = pods, width
+    node_pods.pod_fields = <int64_t *> PyMem_Malloc(size)
+    if not node_pods.pod_fields:
         raise MemoryError()
-    cdef int64_t *numbers = <int64_t *> memset(lineup.numbers, 0, size)
+    cdef int64_t *pod_fields = <int64_t *> memset(node_pods.pod_fields, 0, size)
     for pod in pods:
-        numbers[PRIORITY], numbers[START] = pod.facts.priority, pod.start_number()
-        add_demand(numbers + REQUESTS, width, pod.facts.demand, 1)
-        numbers += REQUESTS + width
-    return lineup
+        pod_fields[PRIORITY], pod_fields[START] = pod.facts.priority, pod.start_number()
+        add_demand(pod_fields + REQUESTS, width, pod.facts.demand, 1)
+        pod_fields += REQUESTS + width
+    return node_pods
 
 
 @cython.final
 cdef class Evictable:
-    """Caches the Lineup of each node for each preemptor's priority.
+    """Caches the ``Lineup`` of each node for each preemptor priority.
 
     Args:
-        rooms: The rooms of the node table.
+        availability: The resources that are available on each node.
         budgets: The PodDisruptionBudgets, as a ``Budgets``.
     """
 
     def __init__(self, Rooms rooms not None, budgets):
         self.rooms, self.budgets, self.by_priority = rooms, budgets, {}
 
-    cdef list below(self, int64_t priority):
-        """The cache of a priority, for ``lineup``. Call ``Rooms.at`` first."""
+    cdef list for_priority(self, int64_t priority):
+        """Return the per-row cache for a preemptor priority, to pass to ``pods_on``. Call ``AvailabilityCache.for_priority`` first."""
         if self.changes is None:
             table = self.rooms.table
             self.changes = RowChanges(table, (table.node_log, table.pod_log, table.start_log, self.rooms.nominator.log))
         self.changes.follow()
         version = self.budgets.version()
-        if self.layout != self.rooms.layout or version != self.budgets_version:
-            self.layout, self.budgets_version, self.has_budgets = self.rooms.layout, version, self.budgets.exist()
+        if self.layout_version != self.rooms.layout_version or version != self.budgets_version:
+            self.layout_version, self.budgets_version, self.has_budgets = self.rooms.layout_version, version, self.budgets.exist()
             self.by_priority.clear()
             self.changes.mark_all()
-        cdef list lineups = self.by_priority.get(priority)
-        if lineups is None:
+        cdef list pods_by_row = self.by_priority.get(priority)
+        if pods_by_row is None:
             make_room(self.by_priority, PRIORITIES_MAX)
-            lineups = self.by_priority[priority] = [None] * self.rooms.capacity
-        return lineups
+            pods_by_row = self.by_priority[priority] = [None] * self.rooms.capacity
+        return pods_by_row
 
-    cdef Lineup lineup(self, list lineups, Py_ssize_t row, int64_t priority):
-        cdef Lineup lineup = <Lineup> lineups[row]
+    cdef Lineup pods_on(self, list pods_by_row, Py_ssize_t row, int64_t priority):
+        """Return the evictable Pods of a row, from ``pods_by_row`` if that entry is up to date."""
+        cdef Lineup node_pods = <Lineup> pods_by_row[row]
         cdef Py_ssize_t violating_count = 0
-        if lineup is not None and lineup.built_at >= self.changes.changed_at[row]:
-            return lineup
+        if node_pods is not None and node_pods.built_at >= self.changes.changed_at[row]:
+            return node_pods
         cdef list pods = by_importance((<dict> self.rooms.pods[row]).values(), priority)
         if self.has_budgets:
             pods, violating_count = self.budgets.order(pods)
-        lineup = lineups[row] = new_lineup(pods, self.rooms.width)
-        lineup.node_name, lineup.row, lineup.priority = self.rooms.names[row], row, priority
-        lineup.violating_count, lineup.built_at = violating_count, self.changes.clock
-        return lineup
+        node_pods = pods_by_row[row] = new_evictable_pods(pods, self.rooms.width)
+        node_pods.node_name, node_pods.row, node_pods.priority = self.rooms.names[row], row, priority
+        node_pods.violating_count, node_pods.built_at = violating_count, self.changes.clock
+        return node_pods
 
     def lineups(self, int64_t priority, rows):
-        """Return the current Lineup of each of these rows. Raises IndexError for a row that is not in use."""
-        self.rooms.at(priority, None)
-        cdef list lineups = self.below(priority), found = []
+        """Return the current ``Lineup`` of each of these rows. Raise IndexError for a row that is not in use."""
+        self.rooms.for_priority(priority, None)
+        cdef list pods_by_row = self.for_priority(priority), found = []
         cdef Py_ssize_t row
         for row in rows:
             if not 0 <= row < len(self.rooms.pods):
                 raise IndexError(f"row {row} of {len(self.rooms.pods)}")
-            found.append(self.lineup(lineups, row, priority))
+            found.append(self.pods_on(pods_by_row, row, priority))
         return found
 
 
 @cython.final
 cdef class Reprieve:
-    """Selects victims for one preemptor. ``gpu_need`` is in thousandths, and 0 unless single GPUs must have room."""
+    """Selects victims for one preemptor. ``gpu_need`` is in thousandths of a GPU, or 0 if individual GPUs need not be checked."""
 
     def __init__(self, Rooms rooms not None, Demand demand not None, int64_t gpu_need=0):
         self.rooms, self.demand, self.gpu_need = rooms, demand, gpu_need
 
-    cdef int select(self, Lineup lineup, const int64_t *room_W, Measures *measures, list victims) except -1:
-        """Measure the victims of a node on which the preemptor fits into ``room_W``, and add them to ``victims`` unless it is None."""
+    cdef int select(self, Lineup node_pods, const int64_t *available_W, VictimStats *stats, list victims) except -1:
+        """Select the victims on one node. Write their statistics to ``stats``, and append them to ``victims`` unless that is None.
+
+        ``available_W`` is what the node has available without its Pods of lower priority. The preemptor must fit into it.
+        """
         cdef Demand demand = self.demand
         cdef int64_t spare[COLUMNS_MAX]
-        cdef int64_t spare_slots = room_W[lineup.width - SLOTS_FROM_END] - 1
-        cdef const int64_t *pod = lineup.numbers
+        cdef int64_t spare_slots = available_W[node_pods.width - SLOTS_FROM_END] - 1
+        cdef const int64_t *pod = node_pods.pod_fields
         cdef Py_ssize_t index, position
-        cdef list kept = self.rooms.kept_on(lineup.row, lineup.priority) if self.gpu_need else None
+        cdef list kept = self.rooms.unpreemptable_on(node_pods.row, node_pods.priority) if self.gpu_need else None
         for index in range(demand.size):
-            spare[index] = room_W[demand.columns[index]] - demand.amounts[index]
-        measures[0] = Measures(0, INT64_MIN, 0, 0, 0)
-        for position in range(len(lineup.pods)):
-            if spare_slots and fits(pod + REQUESTS, demand, spare) and (kept is None or keeps_gpus(self, lineup, position, kept)):
+            spare[index] = available_W[demand.columns[index]] - demand.amounts[index]
+        stats[0] = VictimStats(0, INT64_MIN, 0, 0, 0)
+        for position in range(len(node_pods.pods)):
+            if spare_slots and fits(pod + REQUESTS, demand, spare) and (kept is None or spare_if_gpus_fit(self, node_pods, position, kept)):
                 spare_slots -= 1
                 for index in range(demand.size):
                     spare[index] -= pod[REQUESTS + demand.columns[index]]
             else:
-                count_victim(measures, pod, position < lineup.violating_count)
+                count_victim(stats, pod, position < node_pods.violating_count)
                 if victims is not None:
-                    victims.append(lineup.pods[position])
-            pod += REQUESTS + lineup.width
+                    victims.append(node_pods.pods[position])
+            pod += REQUESTS + node_pods.width
         return 0
 
-    cdef tuple victims_in(self, Lineup lineup, const int64_t *room_W):
-        """The victims, the most important first."""
-        cdef Measures measures
+    cdef tuple victims_in(self, Lineup node_pods, const int64_t *available_W):
+        """Return the victims on one node, the most important first."""
+        cdef VictimStats stats
         cdef list found = []
-        self.select(lineup, room_W, &measures, found)
-        return tuple(by_importance(found, lineup.priority) if lineup.violating_count else found)
+        self.select(node_pods, available_W, &stats, found)
+        return tuple(by_importance(found, node_pods.priority) if node_pods.violating_count else found)
 
-    def victims(self, Lineup lineup not None, const int64_t[::1] room_W not None):
+    def victims(self, Lineup node_pods not None, const int64_t[::1] available_W not None):
         """Return the victims on a node that ``measure`` found to be a candidate, the most important first."""
-        expect_width(lineup, room_W.shape[0])
-        return self.victims_in(lineup, &room_W[0])
+        check_width(node_pods, available_W.shape[0])
+        return self.victims_in(node_pods, &available_W[0])
 
-    def measure(self, list lineups not None, const int64_t[:, :] room_KW not None):
-        """Return the five measures of each node, given its room after preemption: int64 (K, 5).
+    def measure(self, list pods_by_node not None, const int64_t[:, :] room_KW not None):
+        """Return the five fields of ``VictimStats`` for each node, as int64 (K, 5). ``room_KW`` is what is available after preemption.
 
-        A count of 0 means that the node is no candidate. Its first measure is then -1 if it has no Pod of lower priority, and else has
-        a bit for each amount that would still be lacking.
+        A victim count of 0 means that the node is not a candidate. The first field is then -1 if the node has no Pod of lower priority, and
+        otherwise has a bit set for each resource that would still be insufficient.
         """
         cdef Py_ssize_t k
-        cdef Lineup lineup
-        if room_KW.shape[0] != len(lineups) or room_KW.strides[1] != sizeof(int64_t):
+        cdef Lineup node_pods
+        if room_KW.shape[0] != len(pods_by_node) or room_KW.strides[1] != sizeof(int64_t):
             raise ValueError("room_KW: expected a contiguous row for each lineup")
-        measures = np.zeros((len(lineups), sizeof(Measures) // sizeof(int64_t)), np.int64)
-        cdef int64_t[:, ::1] measures_K5 = measures
-        for k in range(len(lineups)):
-            lineup = <Lineup?> lineups[k]
-            expect_width(lineup, room_KW.shape[1])
-            measures_K5[k, 0] = lacking(self.demand, &room_KW[k, 0], lineup.width) if lineup.pods else -1
-            if not measures_K5[k, 0]:
-                self.select(lineup, &room_KW[k, 0], <Measures *> &measures_K5[k, 0], None)
-        return measures
+        stats = np.zeros((len(pods_by_node), sizeof(VictimStats) // sizeof(int64_t)), np.int64)
+        cdef int64_t[:, ::1] stats_K5 = stats
+        for k in range(len(pods_by_node)):
+            node_pods = <Lineup?> pods_by_node[k]
+            check_width(node_pods, room_KW.shape[1])
+            stats_K5[k, 0] = shortage_bits(self.demand, &room_KW[k, 0], node_pods.width) if node_pods.pods else -1
+            if not stats_K5[k, 0]:
+                self.select(node_pods, &room_KW[k, 0], <VictimStats *> &stats_K5[k, 0], None)
+        return stats
 
 
-cdef int expect_width(Lineup lineup, Py_ssize_t width) except -1:
-    if lineup.width != width:
-        raise ValueError(f"the room has {width} columns; expected {lineup.width}")
+cdef int check_width(Lineup node_pods, Py_ssize_t width) except -1:
+    if node_pods.width != width:
+        raise ValueError(f"the room has {width} columns; expected {node_pods.width}")
     return 0
 
 
-cdef int64_t lacking(Demand demand, const int64_t *room_W, Py_ssize_t width) noexcept:
-    cdef int64_t bits = room_W[width - SLOTS_FROM_END] < 1
+cdef int64_t shortage_bits(Demand demand, const int64_t *available_W, Py_ssize_t width) noexcept:
+    """Return a bit set of what is insufficient: bit 0 for the Pod limit, and bit i + 1 for the i-th resource of the demand."""
+    cdef int64_t bits = available_W[width - SLOTS_FROM_END] < 1
     cdef Py_ssize_t index
     for index in range(demand.size):
-        bits |= <int64_t> (demand.amounts[index] > room_W[demand.columns[index]]) << (index + 1)
+        bits |= <int64_t> (demand.amounts[index] > available_W[demand.columns[index]]) << (index + 1)
     return bits
 
 
@@ -193,23 +200,23 @@ cdef inline bint fits(const int64_t *requests_W, Demand demand, const int64_t *s
     return True
 
 
-cdef bint keeps_gpus(Reprieve reprieve, Lineup lineup, Py_ssize_t position, list kept) except -1:
-    """Whether the preemptor still finds its GPUs with one more Pod beside ``kept``, which then gains that Pod."""
+cdef bint spare_if_gpus_fit(Reprieve reprieve, Lineup node_pods, Py_ssize_t position, list kept) except -1:
+    """Return whether the preemptor's GPUs still fit if the Pod at ``position`` is spared. If so, append that Pod to ``kept``."""
     cdef Rooms rooms = reprieve.rooms
-    kept.append(lineup.pods[position])
-    cdef list nominated = rooms.nominated_on(lineup.row, lineup.priority)
-    if rooms.gpus.largest_beside(lineup.row, kept + nominated if nominated else kept) >= reprieve.gpu_need:
+    kept.append(node_pods.pods[position])
+    cdef list nominated = rooms.nominated_on(node_pods.row, node_pods.priority)
+    if rooms.gpus.largest_with_pods(node_pods.row, kept + nominated if nominated else kept) >= reprieve.gpu_need:
         return True
     kept.pop()
     return False
 
 
-cdef inline void count_victim(Measures *measures, const int64_t *pod, bint violates) noexcept:
-    measures.violations += violates
-    measures.priority_sum += pod[PRIORITY] + PRIORITY_OFFSET
-    measures.count += 1
-    if pod[PRIORITY] > measures.highest or (pod[PRIORITY] == measures.highest and -pod[START] > measures.negated_start):
-        measures.highest, measures.negated_start = pod[PRIORITY], -pod[START]
+cdef inline void count_victim(VictimStats *stats, const int64_t *pod, bint violates) noexcept:
+    stats.violations += violates
+    stats.priority_sum += pod[PRIORITY] + PRIORITY_OFFSET
+    stats.count += 1
+    if pod[PRIORITY] > stats.highest or (pod[PRIORITY] == stats.highest and -pod[START] > stats.negated_start):
+        stats.highest, stats.negated_start = pod[PRIORITY], -pod[START]
 
 
 cpdef list by_importance(pods, int64_t priority):

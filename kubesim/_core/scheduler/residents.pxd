@@ -1,3 +1,4 @@
+# Declarations for residents.pyx, which adds a Pod to a row (node) of the node table or removes it.
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.changes cimport ChangeLog
@@ -8,14 +9,15 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 cdef class Residents:
     cdef Rows rows
-    cdef list pods
-    cdef dict priorities, groups
-    cdef object index
+    cdef list pods        # for each row, its Pods by uid
+    cdef dict priorities  # priority -> number of Pods
+    cdef dict groups      # ``PodInfo.group_key`` -> ``PodGroup``
+    cdef object index     # the table's index of Pods by labels and affinity terms
     cdef ChangeLog log
-    cdef list recent  # group keys and their groups, placed by the key's address
+    cdef list recent      # a small cache of ``groups``: alternating keys and groups, indexed by the address of the key
 
     cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1
     cpdef int leave(self, PodInfo info) except -1
     cpdef bint has_pods_below(self, int64_t priority) except -1
     cdef PodGroup group_of(self, key)
-    cdef int count(self, PodInfo info, int sign) except -1
+    cdef int update_counts(self, PodInfo info, int sign) except -1

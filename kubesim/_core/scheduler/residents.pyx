@@ -1,4 +1,7 @@
-"""Add a Pod to a row of the node table, or remove it. The reference is ``NodeTable.check``, which rebuilds the rows from the objects."""
+"""The node table's bookkeeping for the Pods that reside on its nodes: add a Pod to a row (node), or remove it.
+
+This runs for every bound Pod. The reference implementation is ``NodeTable.check``, which rebuilds the rows from the API objects.
+"""
 
 from libc.stdint cimport int64_t
 
@@ -11,7 +14,7 @@ cdef enum:
 
 
 cdef class Residents:
-    """Updates a table's amounts, Pods, priorities, Pod index and log. Ports and volumes are left to the table."""
+    """Updates a table's used resources, Pods, priority counts, label index and change log. The table itself handles ports and volumes."""
 
     def __init__(self, table):
         self.rows, self.pods, self.priorities, self.log = table.rows, table.pods, table.priorities, table.pod_log
@@ -19,40 +22,45 @@ cdef class Residents:
         self.recent = [None] * (2 * RECENT_MAX)
 
     cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1:
-        """Put a Pod, whose facts have their demand, on a row."""
+        """Add a Pod to a row. ``info.facts.demand`` must be set."""
         info.row, info.counted_as = row, info.group_key()
         self.pods[row][info.uid] = info
-        return self.count(info, 1)
+        return self.update_counts(info, 1)
 
     cpdef int leave(self, PodInfo info) except -1:
-        """Take a Pod from its row. Raises KeyError if it is not there."""
+        """Remove a Pod from its row. Raise KeyError if it is not there."""
         if info.row < 0:
             raise KeyError(info.uid)
         del self.pods[info.row][info.uid]
-        self.count(info, -1)
+        self.update_counts(info, -1)
         info.row = -1
         return 0
 
     cpdef bint has_pods_below(self, int64_t priority) except -1:
-        """Whether any Pod has a lower priority; O(different priorities)."""
+        """Return whether any Pod on a node has a lower priority. O(distinct priorities)."""
         for other in self.priorities:
             if <int64_t> other < priority:
                 return True
         return False
 
     cdef PodGroup group_of(self, key):
-        """The index's group, or None. Hashing the labels is saved for a recent key: a group stays in the index while it has Pods."""
-        cdef size_t place = 2 * (<size_t> <void *> key % RECENT_MAX)
-        cdef PodGroup group = <PodGroup> self.recent[place + 1]
-        if self.recent[place] is not key or group is None or not group.size:
+        """Return the ``PodGroup`` of the Pods with this namespace and these labels, or None.
+
+        Recent keys are looked up by address, to avoid hashing the labels. A cached group is valid for as long as it has Pods.
+        """
+        cdef size_t position = 2 * (<size_t> <void *> key % RECENT_MAX)
+        cdef PodGroup group = <PodGroup> self.recent[position + 1]
+        if self.recent[position] is not key or group is None or not group.size:
             group = self.groups.get(key)
-            self.recent[place], self.recent[place + 1] = key, group
+            self.recent[position], self.recent[position + 1] = key, group
         return group
 
-    cdef int count(self, PodInfo info, int sign) except -1:
+    cdef int update_counts(self, PodInfo info, int sign) except -1:
+        """Add a Pod to all counts (``sign=1``), or subtract it (``sign=-1``)."""
         cdef PodGroup group = self.group_of(info.counted_as)
         priority = info.facts.priority
-        self.rows.take(info.row, <Demand?> info.facts.demand, sign)
+        self.rows.add_usage(info.row, <Demand?> info.facts.demand, sign)
+        # The Python index handles affinity terms, and groups that appear or disappear while selectors are registered.
         if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_questions):
             self.index.add(info.row, info.counted_as, info.facts.terms(info.namespace), sign)
         else:

@@ -1,3 +1,5 @@
+# Declarations for resources.pyx, which computes the resource filter and scores of a Pod on all rows (nodes) of the node table.
+# A total is a row's weighted score, or -inf if the Pod does not fit. A block is 64 consecutive rows.
 from libc.stdint cimport int64_t, uint32_t
 
 from kubesim._core.scheduler.kernels cimport Kernels, Query, Search, Term
@@ -10,50 +12,51 @@ cdef enum:
 cdef class Column:
     cdef readonly object array
     cdef double *values
-    cdef int64_t position  # of ``Rows`` when the values were computed; -1: never
-    cdef Column maxima     # of each block; None until ``ResourceScores.block_maxima`` needs them
+    cdef int64_t position  # the value of ``Rows.position`` when the values were computed; -1 if they never were
+    cdef Column maxima     # the maximum of each block; None until ``ResourceScores.block_maxima`` needs it
 
 
 cdef class Resource:
     cdef Column allocatable, used
     cdef Column nominal        # ``used``, with a default for containers that request none; only for cpu and memory
-    cdef double largest        # no amount was ever above it; infinite after a negative one
-    cdef bint is_everywhere    # no node was ever without it
-    cdef bint nominal_differs  # from ``used``, on some row at some time
+    cdef double largest        # the largest amount ever stored; infinite once a negative amount was stored
+    cdef bint is_on_all_nodes  # every node so far has had this resource
+    cdef bint nominal_differs  # ``nominal`` has differed from ``used`` on some row
 
     cdef void store(self, Column column, Py_ssize_t row, int64_t amount) noexcept
 
 
 cdef class ResourceScores:
     cdef const Kernels *kernels
-    cdef Query query                # of the current Pod
+    cdef Query query                # the kernels' input for the current Pod
     cdef Search search
-    cdef float[:, ::1] percents_5N  # the arrays of ``search``; None until the first one
+    cdef float[:, ::1] percents_5N  # the memory of the arrays in ``search``; None until the first search
     cdef Rows rows
     cdef Py_ssize_t capacity
-    cdef Py_ssize_t size            # whole blocks up to the last row that ever had a node
-    cdef list allocated, balanced   # the columns that each plugin scores; the first with their weights
+    cdef Py_ssize_t size            # the rows to scan: up to the last row that ever had a node, rounded up to whole blocks
+    cdef list allocated             # (column, weight) of each resource that NodeResourcesFit scores
+    cdef list balanced              # the columns that NodeResourcesBalancedAllocation scores
     cdef list resources             # a ``Resource`` for each column of the table
-    cdef Column slots               # how many more Pods each row takes
-    cdef int64_t[::1] block_changed_at, group_changed_at  # the position of ``Rows`` at the last change of 64 rows, and of 4
-    cdef Column current, base       # the current Pod's totals, and the balance of each row without it
-    cdef Column scratch             # the totals of the requests ``scratch_key``, which came twice
+    cdef Column slots               # how many more Pods fit on each row
+    cdef int64_t[::1] block_changed_at, group_changed_at  # ``Rows.position`` at the last change of each 64 rows, and each 4 rows
+    cdef Column current, base       # the current Pod's totals, and the balance score of each row without the Pod
+    cdef Column scratch             # the totals for the requests ``scratch_key``, which have no column of their own yet
     cdef bytes scratch_key
-    cdef dict recent                # by requests: their totals, or how often they came
-    cdef dict bases                 # by the set of balanced resources
+    cdef dict recent                # ``Demand.key`` -> the column of its totals, or how often it has recurred
+    cdef dict bases                 # bit set of the balanced resources -> their ``base`` column
     cdef uint32_t seen[SEEN_MAX]    # fingerprints of recent requests
     cdef uint32_t last_seen
-    cdef bint is_exact              # float64 gives upstream's results for the current Pod
+    cdef bint is_exact              # float64 arithmetic gives upstream's integer results for the current Pod
 
     cdef int sync(self) except -1
     cdef void copy_row(self, Py_ssize_t row) noexcept
     cdef void copy_percents(self, Py_ssize_t row) noexcept
-    cdef int prepare(self, Demand demand, Demand fitted, Column once) except -1
-    cdef int set_query(self, Demand demand, Demand fitted, Column once) except -1
+    cdef int prepare(self, Demand demand, Demand fit_demand, Column one_off) except -1
+    cdef int set_query(self, Demand demand, Demand fit_demand, Column one_off) except -1
     cdef void score(self) noexcept
     cdef const double *block_maxima(self) except NULL
     cdef bint can_search(self) except -1
     cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit)
     cdef int set_allocation(self, Demand demand) except -1
     cdef int set_balance(self, Demand demand) except -1
-    cdef Column column_for(self, Demand demand, Column once)
+    cdef Column column_for(self, Demand demand, Column one_off)

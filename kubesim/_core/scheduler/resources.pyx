@@ -1,7 +1,8 @@
-"""Fit and both resource scores of one Pod on all rows, in one pass over float64 copies of the node columns.
+"""Compute the resource filter and both resource scores of one Pod on all nodes, in one pass over float64 copies of the node table.
 
-A Pod never seen before costs that pass and no memory. Requests that recur keep their column, and only changed rows are computed again.
-The reference implementations are the plugins NodeResourcesFit and NodeResourcesBalancedAllocation.
+The result is a *total* for each row (node): its weighted score, or -inf if the Pod does not fit. Requests that recur get a cached column
+of totals, in which only changed rows are recomputed. Other requests cost one full pass and no memory. ``Scan`` calls this module, and
+kernels.h has the loops. The reference implementations are the plugins NodeResourcesFit and NodeResourcesBalancedAllocation.
 """
 
 cimport cython
@@ -12,7 +13,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from kubesim._core.scheduler.kernels cimport (
     BLOCK_ROWS, CAPACITY_RATIO, LANES_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, SCORE_MAX, TERMS_MAX, Query, Term, choose_kernels,
-    is_usual,
+    is_common_case,
 )
 from kubesim._core.scheduler.placement cimport RING_SIZE, Demand, Rows
 
@@ -22,10 +23,10 @@ from kubesim._core.support.memo import make_room
 
 cdef enum:
     NOMINAL_COLUMNS = 2    # cpu and memory
-    FIXED_COLUMNS = 3      # and ephemeral storage: scored also for a Pod that does not request them
+    FIXED_COLUMNS = 3      # cpu, memory and ephemeral storage, which are scored even if the Pod does not request them
     RECENT_MAX = 128
-    RECURRING = 2          # requests that came again so often while they were recent get a column
-    SEARCH_ROWS_MIN = 512  # with fewer, a full pass is about as cheap as a search
+    RECURRING = 2          # requests get their own column of totals once they have recurred this often
+    SEARCH_ROWS_MIN = 512  # with fewer rows, a full pass is about as cheap as ``Kernels.search``
     LINE_BYTES = 64
 
 # The amounts up to which float64 gives upstream's int64 results: in sums, in products with 100, and in ``two_resources``.
@@ -50,12 +51,12 @@ cdef class Column:
 
 
 cdef class Resource:
-    """The columns of one resource."""
+    """The allocatable and used amounts of one resource on all rows."""
 
     def __cinit__(self, Py_ssize_t capacity, bint has_nominal):
         self.allocatable, self.used = Column(capacity), Column(capacity)
         self.nominal = Column(capacity) if has_nominal else None
-        self.is_everywhere = True
+        self.is_on_all_nodes = True
 
     cdef void store(self, Column column, Py_ssize_t row, int64_t amount) noexcept:
         column.values[row] = amount
@@ -131,13 +132,14 @@ cdef class ResourceScores:
             resource = <Resource> self.resources[column]
             resource.store(resource.allocatable, row, rows.allocatable_NR[row, column])
             resource.store(resource.used, row, rows.used_NR[row, column])
-            resource.is_everywhere &= rows.allocatable_NR[row, column] > 0
+            resource.is_on_all_nodes &= rows.allocatable_NR[row, column] > 0
             if column < NOMINAL_COLUMNS:
                 resource.store(resource.nominal, row, rows.nominal_used_N2[row, column])
                 resource.nominal_differs |= rows.nominal_used_N2[row, column] != rows.used_NR[row, column]
         self.copy_percents(row)
 
     cdef void copy_percents(self, Py_ssize_t row) noexcept:
+        """Update one row of the float32 arrays of ``Kernels.search``, if they are allocated."""
         cdef Py_ssize_t column
         cdef bint is_open = self.slots.values[row] >= 1
         for column in range(NOMINAL_COLUMNS if self.search.bounds else 0):
@@ -146,9 +148,9 @@ cdef class ResourceScores:
             self.percents_5N[NOMINAL_COLUMNS + column, row] = percent
 
     cdef bint can_search(self) except -1:
-        """Whether ``Kernels.search`` applies to the query, and pays."""
+        """Return whether ``Kernels.search`` applies to the current query and is worthwhile. Allocate its arrays if so."""
         cdef Py_ssize_t column, row
-        if self.size < SEARCH_ROWS_MIN or not is_usual(&self.query):
+        if self.size < SEARCH_ROWS_MIN or not is_common_case(&self.query):
             return False
         for column in range(NOMINAL_COLUMNS):
             if self.query.fit[column].used != (<Resource> self.resources[column]).used.values:
@@ -163,12 +165,13 @@ cdef class ResourceScores:
                 self.copy_percents(row)
         return True
 
-    cdef int prepare(self, Demand demand, Demand fitted, Column once) except -1:
-        """Bring ``current`` up to date for a Pod; false when float64 would not be exact.
+    cdef int prepare(self, Demand demand, Demand fit_demand, Column one_off) except -1:
+        """Compute a Pod's totals in ``self.current``. Return False if float64 arithmetic would not be exact.
 
-        ``fitted``: what must fit, None for nothing. ``once``: a column of the caller, used for requests that have not recurred.
+        ``demand`` is what is scored, and ``fit_demand`` is what must fit, or None to skip the filter. ``one_off`` is a column of the
+        caller, which receives the totals of requests that have no cached column.
         """
-        if self.set_query(demand, fitted, once):
+        if self.set_query(demand, fit_demand, one_off):
             self.score()
         return self.is_exact
 
@@ -176,7 +179,7 @@ cdef class ResourceScores:
         compute(self, self.current, self.kernels.resources)
 
     cdef const double *block_maxima(self) except NULL:
-        """The highest total in each block of ``current``, after ``score``. Only the blocks that changed are read."""
+        """Return the highest total in each block of 64 rows of ``current``. Call ``score`` first."""
         cdef Column column = self.current
         cdef Py_ssize_t block
         if column.maxima is None:
@@ -187,8 +190,8 @@ cdef class ResourceScores:
         column.maxima.position = column.position
         return column.maxima.values
 
-    cdef int set_query(self, Demand demand, Demand fitted, Column once) except -1:
-        """``prepare`` up to the pass itself."""
+    cdef int set_query(self, Demand demand, Demand fit_demand, Column one_off) except -1:
+        """Do everything that ``prepare`` does except computing the totals."""
         cdef Query *query = &self.query
         cdef Py_ssize_t index
         self.sync()
@@ -196,25 +199,27 @@ cdef class ResourceScores:
             self.is_exact = False
             return False
         self.is_exact = True
-        query.slots_min = -DBL_MAX if fitted is None else 1
-        query.fit_count = 0 if fitted is None else fitted.size
+        query.slots_min = -DBL_MAX if fit_demand is None else 1
+        query.fit_count = 0 if fit_demand is None else fit_demand.size
         for index in range(query.fit_count):
-            self.set_term(&query.fit[index], fitted.columns[index], fitted.amounts[index], FIT_MAX)
+            self.set_term(&query.fit[index], fit_demand.columns[index], fit_demand.amounts[index], FIT_MAX)
         self.set_allocation(demand)
         self.set_balance(demand)
         if self.is_exact:
-            self.current = self.column_for(demand, once)
+            self.current = self.column_for(demand, one_off)
             compute(self, self.base, self.kernels.base)
         return self.is_exact
 
     @cython.boundscheck(True)
     cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit):
+        """Point a term at a resource column. Clear ``is_exact`` if the request or any amount reaches ``limit``."""
         cdef Resource resource = self.resources[column]
         term.allocatable, term.used, term.request = resource.allocatable.values, resource.used.values, request
         self.is_exact &= 0 <= request < limit and resource.largest < limit
         return resource
 
     cdef int set_allocation(self, Demand demand) except -1:
+        """Fill the query's terms for the NodeResourcesFit score."""
         cdef Query *query = &self.query
         cdef Term *term
         cdef Py_ssize_t column
@@ -229,11 +234,12 @@ cdef class ResourceScores:
                 term.weight = weight
                 if resource.nominal_differs:
                     term.used = resource.nominal.values
-                query.is_pair &= resource.is_everywhere and resource.largest < PAIR_MAX
+                query.is_pair &= resource.is_on_all_nodes and resource.largest < PAIR_MAX
                 query.allocation_count += 1
         return 0
 
     cdef int set_balance(self, Demand demand) except -1:
+        """Fill the query's terms for NodeResourcesBalancedAllocation, and select the matching ``base`` column."""
         cdef Query *query = &self.query
         cdef Py_ssize_t index, column, count = 0
         cdef uint64_t chosen = 0  # a bit per entry of ``balanced``
@@ -243,7 +249,7 @@ cdef class ResourceScores:
             column = self.balanced[index]
             request = demand.amount_of(column)
             if request or column < FIXED_COLUMNS:
-                query.is_pair &= self.set_term(&query.balance[count], column, request, FIT_MAX).is_everywhere
+                query.is_pair &= self.set_term(&query.balance[count], column, request, FIT_MAX).is_on_all_nodes
                 requests_any |= request != 0
                 chosen |= (<uint64_t> 1) << index
                 count += 1
@@ -258,30 +264,35 @@ cdef class ResourceScores:
         query.base = self.base.values
         return 0
 
-    cdef Column column_for(self, Demand demand, Column once):
-        """The requests' own column if they recur; the scratch column for consecutive Pods, or without ``once``."""
+    cdef Column column_for(self, Demand demand, Column one_off):
+        """Return the column that receives the totals of a demand.
+
+        Requests that recur get a cached column. Until then they use ``self.scratch`` if the previous Pod had the same requests or
+        ``one_off`` is None, and otherwise ``one_off``.
+        """
         cdef uint32_t fingerprint = demand.fingerprint()
-        cdef bint is_new = self.seen[fingerprint % SEEN_MAX] != fingerprint, repeats = fingerprint == self.last_seen
+        cdef bint is_new = self.seen[fingerprint % SEEN_MAX] != fingerprint
+        cdef bint repeats = fingerprint == self.last_seen
         self.last_seen = self.seen[fingerprint % SEEN_MAX] = fingerprint
-        if is_new and once is not None:
-            once.position = -1
-            return once
+        if is_new and one_off is not None:
+            one_off.position = -1
+            return one_off
         key = demand.key()
         if key == self.scratch_key:
             return self.scratch
-        known = self.recent.get(key, 0)  # a column, or how often they came
-        if type(known) is Column:
-            return known
-        if known == RECURRING:
+        cached = self.recent.get(key, 0)  # a column, or how often these requests have recurred
+        if type(cached) is Column:
+            return cached
+        if cached == RECURRING:
             self.recent[key] = Column(self.capacity, -INFINITY)
             return self.recent[key]
         make_room(self.recent, RECENT_MAX)
-        self.recent[key] = known + 1
+        self.recent[key] = cached + 1
         self.scratch_key, self.scratch.position = key, -1
-        if once is None or repeats:
+        if one_off is None or repeats:
             return self.scratch
-        once.position = -1
-        return once
+        one_off.position = -1
+        return one_off
 
 
 cdef void compute(ResourceScores scores, Column column, Pass run) noexcept:

@@ -1,7 +1,9 @@
-"""One scheduling cycle over all rows: the resource pass, then filter and score steps, then the best row.
+"""Filter and score all nodes for one Pod with vector operations, and select the best node.
 
-The state of a cycle is one column of totals, -inf on infeasible rows. Scores that are equal on all feasible rows are left out, so totals
-differ from upstream's by a constant. The reference implementation is ``kubesim.scheduler.runtime.cycle``.
+A cycle starts with the *resource pass* (``ResourceScores``), which applies NodeResourcesFit and both resource scores. Each further filter
+or score is a ``Step``. The state of a cycle is one column of *totals*: the summed score of each row (node), or -inf if it is infeasible.
+Scores that are equal on all feasible rows are left out, so totals differ from upstream's by a constant. A block is 64 consecutive rows.
+The reference implementation is ``kubesim.scheduler.runtime.cycle``.
 """
 
 from libc.math cimport INFINITY
@@ -9,7 +11,7 @@ from libc.stdint cimport int32_t, uint8_t
 from libc.string cimport memcpy, memset
 
 from kubesim._core.kernel.random cimport Stream
-from kubesim._core.scheduler.counts cimport Counts, Tally, Topology
+from kubesim._core.scheduler.counts cimport Counts, DomainCounts, Topology
 from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, MASKS_MAX, Search
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.resources cimport Column, ResourceScores
@@ -17,30 +19,30 @@ from kubesim._core.scheduler.resources cimport Column, ResourceScores
 import numpy as np
 
 cdef enum:
-    TALLIES_MAX = 16
+    SUMS_POOL_MAX = 16
 
 
 cdef class Step:
-    """A compiled filter or score (``steps.pyx``)."""
+    """The base class of the compiled filters and scores, most of which are in ``steps.pyx``. ``apply`` updates the scan's totals."""
 
     cdef int apply(self, Scan scan) except -1:
         raise NotImplementedError
 
-    cdef const uint8_t *rejected(self, Scan scan) except? NULL:
-        """A mask of the rows that the step closes, if it does nothing else and they are known before it runs; else NULL."""
+    cdef const uint8_t *rejected_mask(self, Scan scan) except? NULL:
+        """Return the mask of the rows that this step rejects if the step is nothing but a precomputed mask, and otherwise NULL."""
         return NULL
 
     cdef bint prepare_blocks(self, Scan scan) except -1:
-        """Whether the step is a filter that ``apply_to_block`` can apply in this cycle."""
-        return self.rejected(scan) != NULL
+        """Prepare for calls of ``apply_to_block`` in this cycle. Return False if this step does not support them."""
+        return self.rejected_mask(scan) != NULL
 
     cdef int apply_to_block(self, Scan scan, Py_ssize_t start) except -1:
-        scan.kernels.reject(scan.totals.values + start, self.rejected(scan) + start, BLOCK_ROWS)
+        scan.kernels.reject(scan.totals.values + start, self.rejected_mask(scan) + start, BLOCK_ROWS)
         return 0
 
 
 cdef class Scan:
-    """The scratch space of one profile's cycles. ``stream`` breaks ties; without it the first row wins."""
+    """Runs the cycles of one scheduler profile. The random ``stream`` breaks ties; with None, the first row wins."""
 
     def __cinit__(self, ResourceScores resources not None, Stream stream):
         cdef Py_ssize_t capacity = resources.capacity
@@ -48,34 +50,35 @@ cdef class Scan:
         self.totals, self.raw, self.scored = Column(capacity, -INFINITY), Column(capacity), Column(capacity, -INFINITY)
         self.maxima = Column(capacity // BLOCK_ROWS)
         self.ties = np.zeros(capacity // BLOCK_ROWS, np.int32)
-        self.tallies = []
+        self.sums_pool = []
 
     @property
     def totals_N(self):
-        """The totals of the current cycle; the caller may close rows and add scores."""
+        """The totals of the current cycle; the caller may add scores, and reject rows by setting them to -inf."""
         return self.totals.array
 
-    cpdef bint start(self, Demand demand, Demand fitted, bint repeats=False) except -1:
-        """Begin a cycle with the resource pass; false when an amount is too large for it.
+    cpdef bint start(self, Demand demand, Demand fit_demand, bint repeats=False) except -1:
+        """Begin a cycle with the resource pass. Return False if an amount is too large for float64.
 
-        ``fitted``: what must fit, or None. ``repeats``: the next Pod has the same requests.
+        ``demand`` is what is scored, and ``fit_demand`` is what must fit, or None to skip the filter. Set ``repeats`` if the next Pod has
+        the same requests.
         """
         if demand is None:
             raise TypeError("demand: expected a Demand, got None")
-        if not self.resources.prepare(demand, fitted, None if repeats else self.totals):
+        if not self.resources.prepare(demand, fit_demand, None if repeats else self.totals):
             return False
-        self.take_totals()
+        self.copy_resource_totals()
         return True
 
-    cdef void take_totals(self) noexcept:
-        self.size, self.tally_count = self.resources.size, 0
+    cdef void copy_resource_totals(self) noexcept:
+        self.size, self.sums_used = self.resources.size, 0
         if self.resources.current is not self.totals:
             memcpy(self.totals.values, self.resources.current.values, self.size * sizeof(double))
 
     def start_with(self, feasible_rows):
-        """Begin a cycle with these rows at zero."""
+        """Begin a cycle without the resource pass: these rows get a total of 0, and all others are infeasible."""
         self.resources.sync()
-        self.size, self.tally_count = self.resources.size, 0
+        self.size, self.sums_used = self.resources.size, 0
         self.totals.array[:] = -INFINITY
         self.totals.array[feasible_rows] = 0
 
@@ -86,37 +89,40 @@ cdef class Scan:
         return 0
 
     cpdef Py_ssize_t select(self) noexcept:
-        """The row with the highest total, or NO_ROW when none is feasible."""
+        """Return the row with the highest total, or NO_ROW if no row is feasible."""
         self.kernels.block_maxima(self.totals.values, self.maxima.values, self.size)
         memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
-        return self.draw()
+        return self.pick_best_row()
 
     cpdef Py_ssize_t choose(self, Demand demand, tuple filters, tuple later) except -3:
-        """``start``, the steps and ``select`` for a Pod whose requests must all fit; UNDECIDED if ``start`` would refuse it.
+        """Run a whole cycle, and return the best row, NO_ROW, or UNDECIDED if an amount is too large for float64.
 
-        Where the resource scores alone decide, only the rows that may win are scored, so ``totals_N`` is undefined afterwards.
+        ``later`` has the steps that run after the filters. If it is empty, only the rows that may win are evaluated, so ``totals_N`` is
+        undefined afterwards.
         """
         cdef ResourceScores resources = self.resources
         if demand is None:
             raise TypeError("demand: expected a Demand, got None")
         if not resources.set_query(demand, demand, self.totals):
             return UNDECIDED
+        # Without cached totals, use upper bounds to score only the rows that may win.
         if not later and resources.current is self.totals and resources.can_search() and self.set_masks(filters):
             self.size, resources.search.needs_ties = resources.size, self.stream is not None
             self.kernels.search(&resources.query, &resources.search, self.totals.values, self.maxima.values, self.size)
             memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
-            return self.draw()
+            return self.pick_best_row()
         resources.score()
+        # With cached totals, filter only the blocks that may contain the winner.
         if not later and resources.current is not self.totals and prepare_blocks(self, filters):
             self.search_blocks(filters)
-            return self.draw()
-        self.take_totals()
+            return self.pick_best_row()
+        self.copy_resource_totals()
         self.apply(filters)
         self.apply(later)
         return self.select()
 
     cdef int search_blocks(self, tuple filters) except -1:
-        """Filter only those blocks of the requests' own column that may hold a best row, and leave their maxima for ``draw``."""
+        """Filter only the blocks of the cached totals that may contain a best row, and store their maxima in ``self.maxima``."""
         cdef const double *bounds = self.resources.block_maxima()
         cdef double *maxima = self.maxima.values
         cdef Py_ssize_t block, top = 0, block_count = self.resources.size // BLOCK_ROWS
@@ -124,17 +130,17 @@ cdef class Scan:
         for block in range(block_count):
             top = block if bounds[block] > bounds[top] else top
         cdef double top_total = self.filter_block(filters, top) if block_count else -INFINITY
-        cdef double least = top_total
+        cdef double threshold = top_total
         for block in range(block_count):
             self.ties[block], maxima[block] = 0, -INFINITY
-            if bounds[block] >= least and bounds[block] > -INFINITY:
+            if bounds[block] >= threshold and bounds[block] > -INFINITY:
                 maxima[block] = top_total if block == top else self.filter_block(filters, block)
-            if maxima[block] >= least:
-                least = maxima[block] + (self.stream is None)  # totals are integers, and without a stream a later tie loses
+            if maxima[block] >= threshold:
+                threshold = maxima[block] + (self.stream is None)  # totals are integers, and without a stream a later tie loses
         return 0
 
     cdef double filter_block(self, tuple filters, Py_ssize_t block) except? -1:
-        """Set the totals of one block, and return the highest."""
+        """Copy one block of the cached totals, apply the filters to it, and return its highest total."""
         cdef Py_ssize_t start = block * BLOCK_ROWS
         cdef double highest
         memcpy(self.totals.values + start, self.resources.current.values + start, BLOCK_ROWS * sizeof(double))
@@ -146,19 +152,19 @@ cdef class Scan:
         return highest
 
     cdef bint set_masks(self, tuple filters) except -1:
-        """Give the filters to the search; false unless they are a few masks."""
+        """Pass the filters to ``Kernels.search``. Return False unless all are precomputed masks, and at most MASKS_MAX."""
         cdef Search *search = &self.resources.search
         search.mask_count = 0
         for step in filters:
-            mask = (<Step?> step).rejected(self)
+            mask = (<Step?> step).rejected_mask(self)
             if not mask or search.mask_count == MASKS_MAX:
                 return False
             search.masks[search.mask_count] = mask
             search.mask_count += 1
         return True
 
-    cdef Py_ssize_t draw(self) noexcept:
-        """One of the best rows, from the maxima of the blocks."""
+    cdef Py_ssize_t pick_best_row(self) noexcept:
+        """Return one of the rows with the highest total, chosen at random, or NO_ROW. ``self.maxima`` must be up to date."""
         cdef const double *maxima = self.maxima.values
         cdef Py_ssize_t block, row, tie_count = 0, skipped = 0, block_count = self.size // BLOCK_ROWS
         cdef double best = -INFINITY
@@ -184,19 +190,19 @@ cdef class Scan:
                 return row
         return NO_ROW
 
-    def place(self, Demand demand not None, Demand fitted, tuple filters not None, tuple scores not None, list pods not None, assume):
-        """Choose rows for equal Pods in turn. ``assume(pod, row)`` puts each on its row before the next one chooses.
+    def place(self, Demand demand not None, Demand fit_demand, tuple filters not None, tuple scores not None, list pods not None, assume):
+        """Choose a row for each of several identical Pods. ``assume(pod, row)`` is called for each Pod before the next is scheduled.
 
         Returns:
-            How many got a row; fewer than all if the next Pod is infeasible, or ``start`` refuses it.
+            The number of Pods that got a row. It stops early if a Pod fits nowhere or ``start`` returns False.
         """
         cdef tuple steps = filters + scores
         cdef bint is_static = all([(<Step?> step).is_static for step in steps])
         cdef Py_ssize_t count, row = NO_ROW
         for count in range(len(pods)):
-            if row != NO_ROW and is_static and update_row(self, row, demand, fitted, len(scores) > 0):
-                row = self.draw()
-            elif self.start(demand, fitted, True):
+            if row != NO_ROW and is_static and update_row(self, row, demand, fit_demand, len(scores) > 0):
+                row = self.pick_best_row()
+            elif self.start(demand, fit_demand, True):
                 self.apply(steps)
                 row = self.select()
             else:
@@ -206,20 +212,23 @@ cdef class Scan:
             assume(pods[count], row)
         return len(pods)
 
-    cdef int expect_rows(self, Py_ssize_t count) except -1:
+    cdef int check_row_count(self, Py_ssize_t count) except -1:
         if count != self.resources.capacity:
             raise ValueError(f"a step has {count} rows, the table {self.resources.capacity}")
         return 0
 
-    cdef Tally tally(self, Counts counts, Topology topology):
-        """Counts per domain, valid until the next call. The n-th call of each cycle gets the same space: equal Pods find their sums."""
-        cdef Py_ssize_t index = min(self.tally_count, TALLIES_MAX - 1)
-        self.expect_rows(topology.ids_N.shape[0])
-        if index == len(self.tallies):
-            self.tallies.append(Tally(self.resources.capacity))
-        self.tally_count += 1
-        (<Tally> self.tallies[index]).load(counts, topology)
-        return self.tallies[index]
+    cdef DomainCounts sum_by_domain(self, Counts counts, Topology topology):
+        """Return ``counts`` summed per topology domain. The result is valid until the next call.
+
+        The n-th call of each cycle reuses the same object, so consecutive identical Pods only update the sums.
+        """
+        cdef Py_ssize_t index = min(self.sums_used, SUMS_POOL_MAX - 1)
+        self.check_row_count(topology.ids_N.shape[0])
+        if index == len(self.sums_pool):
+            self.sums_pool.append(DomainCounts(self.resources.capacity))
+        self.sums_used += 1
+        (<DomainCounts> self.sums_pool[index]).load(counts, topology)
+        return self.sums_pool[index]
 
     cdef double *zeroed_raw(self) noexcept:
         return <double *> memset(self.raw.values, 0, self.size * sizeof(double))
@@ -232,11 +241,11 @@ cdef bint prepare_blocks(Scan scan, tuple filters) except -1:
     return True
 
 
-cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fitted, bint is_normalized) except -1:
-    """Update the total of the row that took the last Pod; false when that is not enough."""
+cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fit_demand, bint is_normalized) except -1:
+    """Update the total of the row that received the previous Pod. Return False if a full cycle is needed instead."""
     cdef Py_ssize_t block = row // BLOCK_ROWS
     cdef double before = scan.resources.current.values[row]
-    if not scan.resources.prepare(demand, fitted, None) or (is_normalized and scan.resources.current.values[row] == -INFINITY):
+    if not scan.resources.prepare(demand, fit_demand, None) or (is_normalized and scan.resources.current.values[row] == -INFINITY):
         return False
     scan.totals.values[row] += scan.resources.current.values[row] - before
     scan.kernels.block_maxima(scan.totals.values + block * BLOCK_ROWS, scan.maxima.values + block, BLOCK_ROWS)

@@ -1,6 +1,8 @@
-"""The filters and scores of a ``Scan``, beside resources. Each is a few vector passes; those over Pod counts cost nothing without Pods.
+"""The compiled filters and scores that a ``Scan`` applies after the resource filter and scores.
 
-The reference implementations are the numpy plugins that make these steps. Dimension key: N rows (the table's capacity).
+Each step makes a few vector passes over the scan's *totals*, which hold the summed score of each row (node). A filter rejects a row by
+setting its total to -inf. Steps that count Pods per topology domain (such as a zone) cost almost nothing while no Pod matches.
+The reference implementations are the numpy plugins that create these steps. Dimension key: N rows (the node table's capacity).
 """
 
 cimport cython
@@ -8,44 +10,45 @@ from libc.math cimport INFINITY, log
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy
 
-from kubesim._core.scheduler.counts cimport Counts, Tally, Topology
+from kubesim._core.scheduler.counts cimport Counts, DomainCounts, Topology
 from kubesim._core.scheduler.kernels cimport SCORE_MAX, Scale
 from kubesim._core.scheduler.scan cimport Scan, Step
 
 cdef enum:
-    SPARSE_MAX = 128  # with more occupied domains, a pass over all rows is cheaper than visiting theirs
+    SPARSE_MAX = 128  # with more occupied domains, one pass over all rows is cheaper than visiting the rows of each domain
 
 
 cdef int require_key(Scan scan, double *totals, Topology topology) except -1:
-    """Close the rows that lack a topology key."""
-    scan.expect_rows(topology.ids_N.shape[0])
-    if topology.labelled is not None:
-        scan.kernels.keep_between(totals, topology.labelled.values, 1, 1, scan.size)
+    """Reject the rows whose node lacks the topology label."""
+    scan.check_row_count(topology.ids_N.shape[0])
+    if topology.has_key is not None:
+        scan.kernels.keep_between(totals, topology.has_key.values, 1, 1, scan.size)
     return 0
 
 
-cdef void close_above(Scan scan, Tally tally, int64_t limit) noexcept:
-    """Close the domains with more than ``limit`` Pods."""
+cdef void reject_domains_above(Scan scan, DomainCounts sums, int64_t limit) noexcept:
+    """Reject the rows of the domains with more than ``limit`` Pods."""
     cdef Py_ssize_t index
-    if tally.occupied_count > SPARSE_MAX or limit < 0:
-        scan.kernels.keep_between(scan.totals.values, tally.dense(), 0, limit, scan.size)
+    if sums.occupied_count > SPARSE_MAX or limit < 0:
+        scan.kernels.keep_between(scan.totals.values, sums.dense(), 0, limit, scan.size)
         return
-    for index in range(tally.occupied_count):
-        if tally.count_V[tally.occupied[index]] > limit:
-            tally.topology.add_to(scan.totals.values, tally.occupied[index], -INFINITY)
+    for index in range(sums.occupied_count):
+        if sums.count_V[sums.occupied[index]] > limit:
+            sums.topology.add_to(scan.totals.values, sums.occupied[index], -INFINITY)
 
 
-cdef void add_counts(Scan scan, double *raw, Tally tally, double weight) noexcept:
+cdef void add_counts(Scan scan, double *raw, DomainCounts sums, double weight) noexcept:
+    """Add ``weight`` times the Pod count of each row's domain to ``raw``."""
     cdef Py_ssize_t index
-    if tally.occupied_count > SPARSE_MAX:
-        scan.kernels.add(raw, tally.dense(), weight, 0, NULL, scan.size)
+    if sums.occupied_count > SPARSE_MAX:
+        scan.kernels.add(raw, sums.dense(), weight, 0, NULL, scan.size)
         return
-    for index in range(tally.occupied_count):
-        tally.topology.add_to(raw, tally.occupied[index], weight * tally.count_V[tally.occupied[index]])
+    for index in range(sums.occupied_count):
+        sums.topology.add_to(raw, sums.occupied[index], weight * sums.count_V[sums.occupied[index]])
 
 
 cdef class Reject(Step):
-    """Closes the rows where ``is_rejected_N`` (bool) is true."""
+    """Rejects the rows where ``is_rejected_N`` (bool) is true."""
 
     cdef const uint8_t[::1] is_rejected_N
 
@@ -53,17 +56,17 @@ cdef class Reject(Step):
         self.is_rejected_N, self.is_static = is_rejected_N, True
 
     cdef int apply(self, Scan scan) except -1:
-        scan.kernels.reject(scan.totals.values, self.rejected(scan), scan.size)
+        scan.kernels.reject(scan.totals.values, self.rejected_mask(scan), scan.size)
         return 0
 
-    cdef const uint8_t *rejected(self, Scan scan) except? NULL:
-        scan.expect_rows(self.is_rejected_N.shape[0])
+    cdef const uint8_t *rejected_mask(self, Scan scan) except? NULL:
+        scan.check_row_count(self.is_rejected_N.shape[0])
         return &self.is_rejected_N[0]
 
 
 @cython.no_gc
 cdef class AtLeast(Step):
-    """Closes the rows where ``values_N`` (float64), as it is when the step runs, is below ``low``."""
+    """Rejects the rows where ``values_N`` (float64) is below ``low``. The array is read each time the step runs."""
 
     cdef const double[::1] values_N
     cdef double low
@@ -72,14 +75,14 @@ cdef class AtLeast(Step):
         self.values_N, self.low = values_N, low
 
     cdef int apply(self, Scan scan) except -1:
-        scan.expect_rows(self.values_N.shape[0])
+        scan.check_row_count(self.values_N.shape[0])
         scan.kernels.keep_between(scan.totals.values, &self.values_N[0], self.low, INFINITY, scan.size)
         return 0
 
 
 @cython.no_gc
 cdef class Apart(Step):
-    """Required anti-affinity, or a host port: closes the domains that have a counted Pod."""
+    """Required Pod anti-affinity, or a host port conflict: rejects the domains that contain a Pod in ``counts``."""
 
     cdef Counts counts
     cdef Topology topology
@@ -89,43 +92,44 @@ cdef class Apart(Step):
 
     cdef int apply(self, Scan scan) except -1:
         if self.counts.size:
-            close_above(scan, scan.tally(self.counts, self.topology), 0)
+            reject_domains_above(scan, scan.sum_by_domain(self.counts, self.topology), 0)
         return 0
 
 
 @cython.no_gc
 cdef class Together(Step):
-    """Required affinity: keeps the rows with a counted Pod in their domain of every topology.
+    """Required Pod affinity: keeps a row only if, for every topology, its domain contains a Pod in ``counts``.
 
-    With ``may_begin``, all rows that have the keys are kept while no domain has one.
+    With ``allows_first_pod``, all rows with the topology labels are kept while no domain contains such a Pod. This lets the first of
+    several Pods with affinity to each other be scheduled.
     """
 
     cdef Counts counts
     cdef list topologies
-    cdef bint may_begin
+    cdef bint allows_first_pod
 
-    def __cinit__(self, Counts counts not None, list topologies not None, bint may_begin):
-        self.counts, self.topologies, self.may_begin = counts, topologies, may_begin
+    def __cinit__(self, Counts counts not None, list topologies not None, bint allows_first_pod):
+        self.counts, self.topologies, self.allows_first_pod = counts, topologies, allows_first_pod
 
     cdef int apply(self, Scan scan) except -1:
-        cdef bint begins = self.may_begin
-        cdef Py_ssize_t first = scan.tally_count
+        cdef bint is_first_pod = self.allows_first_pod
+        cdef Py_ssize_t first = scan.sums_used
         for topology in self.topologies:
             require_key(scan, scan.totals.values, <Topology?> topology)
-            begins &= scan.tally(self.counts, topology).occupied_count == 0
-        if not begins:
-            scan.tally_count = first
+            is_first_pod &= scan.sum_by_domain(self.counts, topology).occupied_count == 0
+        if not is_first_pod:
+            scan.sums_used = first
             for topology in self.topologies:
-                tally = scan.tally(self.counts, topology)
-                scan.kernels.keep_between(scan.totals.values, tally.dense(), 1, INFINITY, scan.size)
+                sums = scan.sum_by_domain(self.counts, topology)
+                scan.kernels.keep_between(scan.totals.values, sums.dense(), 1, INFINITY, scan.size)
         return 0
 
 
 @cython.no_gc
 cdef class Skew(Step):
-    """A hard spread constraint: keeps the domains with at most ``slack`` Pods more than the emptiest.
+    """A DoNotSchedule topology spread constraint: keeps the domains with at most ``slack`` more Pods than the emptiest domain.
 
-    With fewer domains than ``domain_count_min``, the emptiest counts as having none.
+    With fewer domains than ``domain_count_min`` (minDomains), the emptiest domain counts as having no Pods.
     """
 
     cdef Counts counts
@@ -139,14 +143,17 @@ cdef class Skew(Step):
         cdef int64_t lowest
         require_key(scan, scan.totals.values, self.topology)
         if self.counts.size or self.slack < 0:
-            tally = scan.tally(self.counts, self.topology)
-            lowest = tally.minimum() if self.topology.domain_count >= self.domain_count_min else 0
-            close_above(scan, tally, lowest + self.slack)
+            sums = scan.sum_by_domain(self.counts, self.topology)
+            lowest = sums.minimum() if self.topology.domain_count >= self.domain_count_min else 0
+            reject_domains_above(scan, sums, lowest + self.slack)
         return 0
 
 
 cdef class Sample(Step):
-    """Keeps the first ``wanted`` feasible rows of ``order`` (int64), going round from ``start``, which moves past the last of them."""
+    """percentageOfNodesToScore: keeps only the first ``wanted`` feasible rows of ``order`` (int64).
+
+    The search begins at index ``start`` and wraps around. Afterwards ``start`` points past the last row that was examined.
+    """
 
     cdef const int64_t[::1] order
     cdef public Py_ssize_t wanted, start
@@ -161,21 +168,21 @@ cdef class Sample(Step):
     cdef int apply(self, Scan scan) except -1:
         if self.order is None or self.order.shape[0] == 0:
             return 0
-        cdef Py_ssize_t row, found = 0, count = self.order.shape[0], place = <size_t> self.start % count
+        cdef Py_ssize_t row, found = 0, count = self.order.shape[0], position = <size_t> self.start % count
         cdef double *totals = scan.totals.values
         cdef double *kept = scan.scored.values
         for row in range(scan.size):
             kept[row] = -INFINITY
         for _ in range(count):
-            row = self.order[place]
+            row = self.order[position]
             if not 0 <= row < scan.size:
                 raise IndexError(f"row {row} of {scan.size}")
             kept[row] = totals[row]
             found += totals[row] > -INFINITY
-            place = place + 1 if place + 1 < count else 0
+            position = position + 1 if position + 1 < count else 0
             if found == self.wanted:
                 break
-        self.start = place
+        self.start = position
         memcpy(totals, kept, scan.size * sizeof(double))
         return 0
 
@@ -193,7 +200,7 @@ cdef class Score(Step):
     cdef int apply(self, Scan scan) except -1:
         cdef double *totals = scan.totals.values
         cdef Scale scale = Scale(self.weight, 1, 0, SCORE_MAX, 0, 0, 0)
-        scan.expect_rows(self.raw_N.shape[0])
+        scan.check_row_count(self.raw_N.shape[0])
         if not self.by_maximum:
             scan.kernels.add(totals, &self.raw_N[0], self.weight, 0, NULL, scan.size)
             return 0
@@ -205,7 +212,10 @@ cdef class Score(Step):
 
 
 cdef class Locality(Step):
-    """ImageLocality: ``100 * (clamp(sum, low, high) - low) / (high - low)`` over ``images``, each (rows that have it, bytes)."""
+    """The ImageLocality score: ``100 * (clamp(sum, low, high) - low) / (high - low)``.
+
+    ``images`` has a pair (the rows that have the image, its size in bytes) for each image. ``sum`` adds the sizes of a row's images.
+    """
 
     cdef list images
     cdef Scale scale
@@ -220,7 +230,7 @@ cdef class Locality(Step):
         cdef double size
         cdef Py_ssize_t index
         for rows, size in self.images:
-            rows.expect_rows(scan.size)
+            rows.check_row_count(scan.size)
             for index in range(rows.size):
                 raw[rows.entries[index].row] += size
         scan.kernels.add_scaled(scan.totals.values, raw, scan.totals.values, &self.scale, scan.size)
@@ -229,7 +239,7 @@ cdef class Locality(Step):
 
 @cython.no_gc
 cdef class Attraction(Step):
-    """Preferred affinity: ``raw = sum(pull * count)`` over ``terms``, each (counts, topology, pull).
+    """Preferred Pod affinity and anti-affinity: ``raw = sum(term_weight * count)`` over ``terms``, each (counts, topology, weight).
 
     Normalized in float64: trunc(100 * ((raw - min) / (max - min))).
     """
@@ -243,10 +253,10 @@ cdef class Attraction(Step):
     cdef int apply(self, Scan scan) except -1:
         cdef double *raw = NULL
         cdef Scale scale = Scale(self.weight, SCORE_MAX, 0, 1, 0, 0, 0)
-        for counts, topology, pull in self.terms:
+        for counts, topology, term_weight in self.terms:
             if (<Counts?> counts).size:
                 raw = raw if raw else scan.zeroed_raw()
-                add_counts(scan, raw, scan.tally(counts, <Topology?> topology), pull)
+                add_counts(scan, raw, scan.sum_by_domain(counts, <Topology?> topology), term_weight)
         if raw:
             scan.kernels.extremes(raw, scan.totals.values, &scale, scan.size)
         if scale.low < scale.high:
@@ -257,9 +267,12 @@ cdef class Attraction(Step):
 
 @cython.no_gc
 cdef class Evenness(Step):
-    """Soft spread constraints: ``raw = round(sum(count * ln(domains + 2) + slack))`` over ``terms``, each (counts, topology, slack).
+    """The score of ScheduleAnyway topology spread constraints. Each of ``terms`` is (counts, topology, slack), with slack = maxSkew - 1.
 
-    Normalized: 100 * (max + min - raw) / max, or 100 when max is 0. With ``needs_all_keys`` a row that lacks a key gets 0 and is ignored.
+        raw   = round(sum(count * ln(domains + 2) + slack))
+        score = 100 * (max + min - raw) / max, or 100 if max is 0
+
+    With ``needs_all_keys``, a row that lacks a topology label gets 0 and is left out of the normalization.
     """
 
     cdef double weight
@@ -275,7 +288,7 @@ cdef class Evenness(Step):
         cdef Scale scale = Scale(self.weight, 1, SCORE_MAX, -SCORE_MAX, 1, 0, 0)
         for counts, topology, _ in self.terms:
             has_pods |= (<Counts?> counts).size > 0
-            lacks_keys |= (<Topology?> topology).labelled is not None
+            lacks_keys |= (<Topology?> topology).has_key is not None
         if not has_pods and not lacks_keys:
             return 0
         if lacks_keys and self.needs_all_keys:
@@ -291,15 +304,15 @@ cdef class Evenness(Step):
 
     cdef double *raw_scores(self, Scan scan, const double *scored) except NULL:
         cdef double *raw = scan.zeroed_raw()
-        cdef const double *labelled
+        cdef const double *has_key
         cdef Topology topology
         cdef Py_ssize_t domain_count
         for counts, topology, slack in self.terms:
-            tally = scan.tally(counts, topology)
+            sums = scan.sum_by_domain(counts, topology)
             if topology.is_per_row:
                 domain_count = scan.size - scan.kernels.count_equal(scored, -INFINITY, scan.size)
             else:
                 domain_count = topology.domains_among(scored)
-            labelled = NULL if topology.labelled is None else topology.labelled.values
-            scan.kernels.add(raw, tally.dense(), log(domain_count + 2), slack, labelled, scan.size)
+            has_key = NULL if topology.has_key is None else topology.has_key.values
+            scan.kernels.add(raw, sums.dense(), log(domain_count + 2), slack, has_key, scan.size)
         return raw

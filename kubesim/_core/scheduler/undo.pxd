@@ -1,3 +1,4 @@
+# Declarations for undo.pyx, the undo log of the node table. A deferred change has so far updated only the used resources of a row.
 cimport cython
 
 from kubesim._core.scheduler.placement cimport Demand, Rows
@@ -5,12 +6,12 @@ from kubesim._core.scheduler.placement cimport Demand, Rows
 
 @cython.final
 cdef class Change:
-    cdef object undo      # reverts the change; None while it is deferred
-    cdef object apply     # of a deferred change: ``apply(subject, row)`` makes it in full and returns its ``undo``
-    cdef object subject
-    cdef Demand demand    # the amounts that a deferred change has moved already; None if there are none
+    cdef object undo     # reverts the change; None while it is deferred
+    cdef object apply    # for a deferred change: ``apply(subject, row)`` makes the full change and returns its ``undo``
+    cdef object subject  # the Pod that is added or removed
+    cdef Demand demand   # the requests that a deferred change has already added or subtracted; None if there are none
     cdef Py_ssize_t row
-    cdef int sign         # 1: ``subject`` came to the row; -1: it left; 0: neither
+    cdef int sign        # 1 if ``subject`` was added to the row, -1 if it was removed, and otherwise 0
 
 
 @cython.final
@@ -18,7 +19,7 @@ cdef class UndoLog:
     cdef Rows rows
     cdef list changes               # oldest first
     cdef Py_ssize_t complete_count  # no change before this index is deferred
-    cdef dict arrivals              # by row: the subjects of the changes with sign 1
+    cdef dict arrivals              # row -> the Pods that ``defer`` has added to it
 
     cpdef int undo(self, Py_ssize_t mark) except -1
     cpdef int defer(self, apply, subject, Py_ssize_t row, Demand demand, int sign) except -1

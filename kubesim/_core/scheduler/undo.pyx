@@ -1,10 +1,10 @@
-"""The undo log behind every trial: of preemption, gangs, autoscalers, ``plan`` and users.
+"""The undo log of the node table. It supports *trials*: changes that are made to see their effect, and are then reverted.
 
-A change is either recorded with the function that reverts it, or deferred. A deferred change moves only a row's amounts, which is all
-that most Pods can see; ``complete`` makes the rest of it when a filter needs that. An autoscaler tries and reverts millions of moves
-that are never completed.
+Preemption, gang scheduling, the autoscalers, ``plan`` and user code all run trials. A change is either recorded with the function that
+reverts it, or *deferred*. A deferred change updates only the used resources of a row (node), which is all that matters to most Pods;
+``complete`` makes the full change when a filter needs it. An autoscaler tries and reverts millions of moves that are never completed.
 
-The reference is an engine that never made the changes, in tests/scheduler/test_trial.py and tests/autoscaler/test_search.py.
+tests/scheduler/test_trial.py and tests/autoscaler/test_search.py compare the result with an engine that never made the changes.
 """
 
 cimport cython
@@ -43,7 +43,7 @@ cdef class UndoLog:
         """Add (``sign`` 1) or subtract (-1) a demand on a row now, and leave ``apply(subject, row)`` to ``complete``."""
         cdef Change change = Change.__new__(Change)
         if demand is not None:
-            self.rows.take(row, demand, sign)
+            self.rows.add_usage(row, demand, sign)
         change.apply = apply
         change.subject = subject
         change.demand = demand
@@ -60,7 +60,7 @@ cdef class UndoLog:
         while self.complete_count < len(self.changes):
             change = <Change> self.changes[self.complete_count]
             if change.undo is None:
-                restore_amounts(self.rows, change)  # ``apply`` moves them again
+                restore_amounts(self.rows, change)  # ``apply`` updates the used resources again
                 change.demand = None
                 change.undo = change.apply(change.subject, change.row)
             self.complete_count += 1
@@ -88,9 +88,9 @@ cdef class UndoLog:
         self.complete_count = 0
 
     def arrived(self, Py_ssize_t row):
-        """Return the subjects that ``defer`` has added to a row."""
+        """Return the Pods that ``defer`` has added to a row."""
         return self.arrivals.get(row, ())
 
 
 cdef inline int restore_amounts(Rows rows, Change change) except -1:
-    return 0 if change.demand is None else rows.take(change.row, change.demand, -change.sign)
+    return 0 if change.demand is None else rows.add_usage(change.row, change.demand, -change.sign)

@@ -1,4 +1,8 @@
-"""Which filter rejects each row first, and how many rows have each reason: the inner loop of a ``Diagnosis``. And masks of rows."""
+"""Helpers for filter results on the rows (nodes) of the node table.
+
+``Mask`` gives compiled code access to the rows that a Pod is allowed on. ``record`` is the inner loop of ``Diagnosis``, which notes the
+first filter that rejects each row and counts the rows per reason. Dimension key: N rows.
+"""
 
 from libc.stdint cimport int16_t, int64_t
 
@@ -21,9 +25,13 @@ cdef class Mask:
 
 
 def record(int16_t[::1] filter_N, int64_t[::1] code_N, const int64_t[::1] codes_N, int16_t fits, int16_t index):
-    """Give filter ``index`` the rows that are marked ``fits`` and have a code in ``codes_N``; code -> how many rows."""
-    cdef int64_t codes[RECENT_SIZE]  # a small hash table in front of ``counts``
-    cdef int64_t pending[RECENT_SIZE]
+    """Record the rejections of the filter with number ``index``. Return the number of newly rejected rows for each reason code.
+
+    ``codes_N`` is the filter's result, with 0 for rows that pass. ``filter_N`` has the first filter that rejected each row, or the value
+    ``fits`` if none has. For each newly rejected row, ``index`` is written to ``filter_N`` and the reason code to ``code_N``.
+    """
+    cdef int64_t codes[RECENT_SIZE]    # a small hash table in front of ``counts``
+    cdef int64_t pending[RECENT_SIZE]  # for each of ``codes``, the rows that are not yet added to ``counts``
     cdef Py_ssize_t row, slot
     cdef int64_t code
     cdef dict counts = {}

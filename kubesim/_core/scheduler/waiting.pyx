@@ -1,9 +1,9 @@
-"""The entries of the scheduling queue, and the unschedulable ones in the order of their last failures.
+"""The entries of the scheduling queue, and the list of unschedulable entries in the order of their last failures.
 
-Upstream retries every Pod that lacks resources whenever any Pod ends. Here such Pods are merged into cohorts, and a cohort takes their
-way through the active and back-off queues as one entry. At the head of the queue it gives up only the Pods that pass the screen. The
-others are treated as if they had failed at that moment, so timestamps, back-off and order develop as they do upstream.
-Single Pods are woken by their queueing hints.
+Upstream retries every Pod that lacks resources whenever any Pod ends. To avoid that cost, such Pods are merged into *cohorts* here, and a
+cohort moves through the active and back-off queues as one entry. When it reaches the head of the queue, the ``Backlog`` selects the Pods
+that may now fit, and only those are retried. The others are treated as if they had failed at that moment, so timestamps, back-off and
+order develop as they do upstream. Pods that are in no cohort (*single* Pods) are requeued by their queueing hints.
 """
 
 cimport cython
@@ -14,7 +14,7 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 from operator import attrgetter
 
-cdef enum:  # While few Pods wait, their first retries are made and reported as upstream's are: tests look at those Events.
+cdef enum:  # While few Pods wait, a Pod joins no cohort for its first attempts, because tests expect upstream's Events for them.
     FEW_PODS = 8
     FIRST_ATTEMPTS = 3
 
@@ -28,7 +28,7 @@ cdef object ticket_of = attrgetter("ticket")
 
 @cython.no_gc
 cdef class QueuedPod:
-    """A Pod in the queue, or in flight."""
+    """A Pod that is in the scheduling queue, or was popped and is being scheduled. ``waiting.pxd`` describes the fields."""
 
     def __repr__(self):
         return f"<{type(self).__name__} {self.info.key} {self.place}>"
@@ -37,7 +37,7 @@ cdef class QueuedPod:
 @cython.final
 @cython.no_gc
 cdef class Cohort(QueuedPod):
-    """Consecutive screened Pods with one sort key and back-off. ``info`` is any of them, and serves only to sort the cohort."""
+    """Consecutive unschedulable Pods with the same sort key and back-off. ``info`` is one of them, and is used only for sorting."""
 
 
 cdef QueuedPod new_entry(type kind, PodInfo info, int64_t now_ns):
@@ -48,21 +48,21 @@ cdef QueuedPod new_entry(type kind, PodInfo info, int64_t now_ns):
 
 @cython.final
 cdef class Ordering:
-    """Sort keys and back-offs. ``sort_key(info, timestamp_ns)`` replaces PrioritySort's."""
+    """The queue's sort order and back-off settings. ``sort_key(info, timestamp_ns)``, if not None, replaces PrioritySort."""
 
     def __init__(self, sort_key, int64_t initial_ns, int64_t max_ns):
         self.sort_key, self.initial_ns, self.max_ns = sort_key, initial_ns, max_ns
 
     cdef int64_t backoff_ns(self, QueuedPod entry) noexcept:
-        """initial * 2^(n - 1) after n failures, at most the maximum."""
+        """Return ``initial_ns * 2^(n - 1)`` after n failures, capped at ``max_ns``."""
         cdef int64_t count = entry.error_count or entry.failure_count
         if not count:
             return 0
         count = min(count - 1, 40)
         return self.max_ns if self.initial_ns > self.max_ns >> count else self.initial_ns << count
 
-    cdef bint ranks_equal(self, QueuedPod one, QueuedPod other) except -1:
-        """Whether two entries go to the same place when they are requeued."""
+    cdef bint can_share_cohort(self, QueuedPod one, QueuedPod other) except -1:
+        """Return whether two entries have the same sort key and back-off, so that they can share a cohort."""
         if one.timestamp_ns != other.timestamp_ns or one.info.facts.priority != other.info.facts.priority:
             return False
         if self.backoff_ns(one) != self.backoff_ns(other):
@@ -72,7 +72,10 @@ cdef class Ordering:
 
 @cython.final
 cdef class Unschedulable:
-    """The Pods that wait for an event. Without a ``backlog`` there are no cohorts. A removed member's slot stays until it is screened."""
+    """The Pods that wait for a cluster event. Without a ``backlog`` there are no cohorts.
+
+    When a Pod is removed from a cohort, its slot (its record in the backlog) remains until the next search of that cohort frees it.
+    """
 
     def __init__(self, groups, Backlog backlog, Ordering ordering not None):
         self.groups, self.backlog, self.ordering = groups, backlog, ordering
@@ -85,7 +88,7 @@ cdef class Unschedulable:
         return self.size - len(self.cohorts)
 
     cdef int add(self, QueuedPod queued, int64_t copies) except -1:
-        """A Pod has just failed. It is worth another attempt when ``copies`` of it fit; 0: when a hint says so."""
+        """Add a Pod that has just failed. It is worth retrying once ``copies`` such Pods fit; with 0, only its queueing hints decide."""
         if self.backlog is not None and copies and (queued.attempts > FIRST_ATTEMPTS or self.size + len(self.members) >= FEW_PODS):
             queued.slot = self.backlog.admit(queued.info, queued.plugins, copies)
         if queued.slot == EMPTY:
@@ -96,10 +99,11 @@ cdef class Unschedulable:
         return self.add_cohort(queued.info, queued.timestamp_ns, queued.failure_count, queued.slot)
 
     cdef int add_cohort(self, PodInfo info, int64_t now_ns, int64_t failure_count, int64_t sequence) except -1:
+        """Append a sequence of backlog slots as a cohort, or merge it into the last entry if that is an equivalent cohort."""
         cdef Cohort cohort = <Cohort> new_entry(Cohort, info, now_ns)
         cohort.failure_count, cohort.sequence, cohort.since = failure_count, sequence, self.backlog.changes.clock
         last = self.entries[len(self.entries) - 1] if self.size else None
-        if type(last) is Cohort and self.ordering.ranks_equal(<Cohort> last, cohort):
+        if type(last) is Cohort and self.ordering.can_share_cohort(<Cohort> last, cohort):
             (<Cohort> last).sequence = self.backlog.joined((<Cohort> last).sequence, sequence)
             return 0
         self.cohorts[cohort] = None
@@ -112,7 +116,7 @@ cdef class Unschedulable:
         self.size += 1
         return 0
 
-    cdef int close_gap(self, Py_ssize_t position) except -1:
+    cdef int drop_entry(self, Py_ssize_t position) except -1:
         """Drop the entry at a position. O(1), amortized."""
         self.entries[position] = None
         self.size -= 1
@@ -133,7 +137,7 @@ cdef class Unschedulable:
             del self.members[entry.slot]
             entry.slot = EMPTY
             return 0
-        self.close_gap(entry.position)
+        self.drop_entry(entry.position)
         if type(entry) is Cohort:
             del self.cohorts[entry]
         else:
@@ -147,13 +151,13 @@ cdef class Unschedulable:
             queued.info = info
             self.groups.add(queued)
             return 0
-        if queued.info.nominated_node != info.nominated_node or screened_parts(queued.info) != screened_parts(info):
+        if queued.info.nominated_node != info.nominated_node or backlog_inputs(queued.info) != backlog_inputs(info):
             self.backlog.assign(queued.slot, RETRY_CLASS)
         queued.info = info
         return 0
 
     cdef list helped_by(self, event, old, new, but):
-        """The entries to requeue after an event, in order, without the single Pod whose uid is ``but``."""
+        """Return the entries to requeue after an event, oldest first. A single Pod whose uid is ``but`` is left out."""
         cdef list found = []
         if self.single_count():
             found = [queued for queued in self.groups.helped_by((event, old, new)) if (<QueuedPod> queued).info.uid != but]
@@ -165,7 +169,10 @@ cdef class Unschedulable:
         return found
 
     cdef QueuedPod take_from(self, Cohort cohort, int64_t now_ns):
-        """Take out a cohort's first Pod that passes the screen; those before it fail without an attempt. None leaves it empty."""
+        """Remove and return a cohort's first Pod that is worth retrying. Return None if there is none; the cohort is then empty.
+
+        The Pods before it are treated as having failed again, and move to a new cohort.
+        """
         cdef int64_t before, slot
         cdef QueuedPod queued
         while cohort.sequence != EMPTY:
@@ -182,6 +189,6 @@ cdef class Unschedulable:
         return None
 
 
-cdef tuple screened_parts(PodInfo info):
-    """What the screen's verdict on a Pod may depend on, beside its nomination. A custom filter may read annotations."""
+cdef tuple backlog_inputs(PodInfo info):
+    """Return the parts of a Pod, other than its nomination, that the backlog depends on. A custom filter may read annotations."""
     return info.obj["spec"], info.labels, info.obj["metadata"].get("annotations"), info.is_terminating

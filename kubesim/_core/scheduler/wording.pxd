@@ -1,3 +1,4 @@
+# Declarations for building the "0/N nodes are available: ..." message of an unschedulable Pod.
 cimport cython
 
 from kubesim._core.scheduler.fits cimport NodeFits
@@ -8,15 +9,15 @@ cdef class Wording:
     cdef object columns                       # the table's resource names
     cdef list shortages                       # "Insufficient <name>" by column
     cdef Py_ssize_t node_count
-    cdef str start
-    cdef tuple closed_reasons                 # why the node rules reject nodes
-    cdef list closed_counted                  # the same, each after its number of nodes
-    cdef tuple plugin_sets                    # the rejecting plugins, by FIT_REJECTS and GPU_REJECTS
-    cdef str no_gpu, no_victims, not_helpful  # reasons
+    cdef str prefix                           # "0/N nodes are available:"
+    cdef tuple rule_reasons                   # why the Pod's node selector, node affinity or tolerations exclude nodes
+    cdef list counted_rule_reasons            # the same reasons, each prefixed with its number of nodes
+    cdef tuple plugin_sets                    # the names of the rejecting plugins, indexed by a sum of FIT_REJECTS and GPU_REJECTS
+    cdef str no_gpu, no_victims, not_helpful  # the strings of these three reasons
 
     cdef str filters_message(self, NodeFits fits)
     cdef str preemption_message(self, NodeFits fits)
     cdef tuple reasons(self, NodeFits fits)
     cdef tuple plugins(self, NodeFits fits)
     cdef str reason(self, NodeFits fits, int bit)
-    cdef str sentence(self, NodeFits fits, int first_bit, list counted)
+    cdef str format_message(self, NodeFits fits, int first_bit, list counted_reasons)
