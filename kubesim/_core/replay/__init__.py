@@ -1,1 +1,1 @@
-"""The compiled parts of a trace replay."""
+"""The compiled parts of a replay, which runs the jobs of a workload trace through the scheduler."""

@@ -1,3 +1,6 @@
+# Declarations for attempts.pyx, which stands in for the API server, the watch and the kubelets when a trace is replayed without them.
+# An attempt is one Pod object; a Pod of the trace gets a new attempt each time it is recreated.
+# Dimension key: P Pods of the trace, A attempts, F fields of the log.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -8,12 +11,12 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 
 cdef class Attempt:
-    cdef readonly Py_ssize_t number, pod
+    cdef readonly Py_ssize_t number, pod  # the index of the attempt, and that of its Pod in the trace
     cdef public PodInfo info
-    cdef object failure, nominated         # as stored: its condition as (is an error, message), and its nominated node
-    cdef object seen_failure               # the condition that the scheduler has seen
+    cdef object failure, nominated        # the stored status: the PodScheduled condition as (is an error, message), and the nominated node
+    cdef object seen_failure              # the condition that the scheduler has seen
     cdef bint is_seen_bound
-    cdef int outcome                       # the state that its kubelet is about to report
+    cdef int outcome                      # the state that its kubelet is about to report
 
 
 @cython.final
@@ -29,26 +32,26 @@ cdef class Fifo:
 @cython.final
 cdef class DirectPods:
     cdef Agenda kernel
-    cdef Feed feed      # has the callbacks, and learns of each end
-    cdef list attempts  # by number, which is also the uid, until the scheduler has seen their end
-    cdef dict current   # by Pod, until they end
+    cdef Feed feed                          # has the user's callbacks, and is notified when an attempt ends
+    cdef list attempts                      # by number, which is also the uid; None once the scheduler has seen the attempt end
+    cdef dict current                       # index of a Pod in the trace -> its attempt, until that ends
     cdef readonly Py_ssize_t attempt_count
     cdef int64_t[:, ::1] log_FA
     cdef const int64_t[::1] duration_ns_P, deadline_ns_P
-    cdef set endless    # Pods whose duration no longer counts
+    cdef set endless                        # the Pods that keep running regardless of their duration
     cdef int64_t latency_ns
-    cdef Fifo writes    # three items each: the change, the attempt and a detail
-    cdef Py_ssize_t written_count, travelling_count  # the last writes wait for the next batch, and those before are in one
-    cdef Fifo reporting
-    cdef Wakeup drain, flush
-    cdef Agenda exits
+    cdef Fifo writes                        # the undelivered writes, as three items each: the kind of change, the attempt and a detail
+    cdef Py_ssize_t unsent_count, in_transit_count  # the writes that wait for the next batch, and the earlier ones in transit
+    cdef Fifo pending_reports               # the attempts whose kubelet has a status to report
+    cdef Wakeup send_wakeup, report_wakeup  # schedule ``_send_writes`` and ``_write_reports``
+    cdef Agenda exits                       # a separate event queue for the times at which Pods complete
     cdef int64_t next_exit_ns
-    cdef object deliver_call, exits_call, exit_call, settle_call
-    cdef public dict node_numbers
+    cdef object deliver_call, exits_call, exit_call, end_call  # bound methods, created once
+    cdef public dict node_numbers           # node name -> the number that the log stores
     cdef public Watcher watcher
 
     cpdef Attempt attempt(self, str uid)
-    cdef int await_exit(self, int64_t time_ns) except -1
+    cdef int schedule_exit_timer(self, int64_t time_ns) except -1
     cdef int write(self, int change, Attempt attempt, detail) except -1
     cdef int grow(self) except -1
     cpdef int write_status(self, Attempt attempt, failure, nominated, int state=*, Py_ssize_t wait_reason=*) except -1

@@ -1,9 +1,11 @@
-"""The Pods of a direct replay: what an apiserver would store, a watch deliver and a kubelet do, with a cluster's delays and order.
+"""Stand in for the API server, the watch and the kubelets in a *direct replay*, which runs a workload trace without those components.
 
-A write reaches the scheduler and the kubelets in a batch that leaves with the first write and takes ``latency_ns``. A kubelet starts a
-Pod at once, and reports at the end of the instant. The reference is cluster mode (tests/property/test_replay_modes.py).
+The delays and the order of events are those of a cluster. Writes reach the scheduler and the kubelets in batches: the first write starts a
+batch, which arrives ``latency_ns`` later. A kubelet starts a Pod immediately, and reports its status at the end of that simulated instant.
+An *attempt* is one Pod object; a Pod of the trace gets a new attempt each time it is recreated. The log records the times and the state
+of every attempt. tests/property/test_replay_modes.py compares the results with a replay in a full cluster.
 
-Dimension key: P Pods, A attempts, F fields of the log.
+Dimension key: P Pods of the trace, A attempts, F fields of the log.
 """
 
 cimport cython
@@ -21,11 +23,11 @@ from kubesim._core.replay.feed import integers
 cdef enum:  # the fields of the log, in the order of ``Attempts``
     POD, CREATED_NS, BOUND_NS, READY_NS, ENDED_NS, NODE, STATE, WAIT_REASON, SHARED_GPU, FIELDS
 
-cdef enum:  # writes
+cdef enum:  # the kinds of write
     CREATED, FAILED, BOUND, STARTED, ENDED
 
 cdef enum:
-    SPENT_MAX = 1024  # popped places that a queue keeps
+    POPPED_MAX = 1024  # a Fifo is compacted only when it has more popped positions than this
 
 cdef int PRIORITY_LATE = 100
 cdef int64_t SECOND = 1_000_000_000
@@ -38,7 +40,7 @@ cdef class Attempt:
 
 @cython.final
 cdef class Fifo:
-    """A queue that keeps its memory. It is emptied several times for each Pod, and a list would be allocated again each time."""
+    """A FIFO queue that keeps its memory when it is emptied. That happens several times per Pod, and a list would reallocate each time."""
 
     def __cinit__(self):
         self.items = []
@@ -55,13 +57,13 @@ cdef class Fifo:
         return 0
 
     cdef object pop(self):
-        """The caller knows that there is one."""
+        """Remove and return the first item. The queue must not be empty."""
         item = self.items[self.start]
         self.items[self.start] = None
         self.start += 1
         if self.start == self.end:
             self.start = self.end = 0
-        elif self.start > SPENT_MAX and 2 * self.start > self.end:
+        elif self.start > POPPED_MAX and 2 * self.start > self.end:
             del self.items[: self.start]
             self.start, self.end = 0, self.end - self.start
         return item
@@ -69,20 +71,21 @@ cdef class Fifo:
 
 @cython.final
 cdef class DirectPods:
-    """Stores the Pods of a ``Feed``. ``watcher`` passes each write to the scheduler, which knows a Pod as ``attempt.info``."""
+    """Stores the Pods that a ``Feed`` creates. ``watcher`` delivers each write to the scheduler, whose record is ``attempt.info``."""
 
     def __init__(self, Agenda kernel not None, Feed feed not None, pods, int64_t latency_ns):
         self.kernel, self.feed, self.endless, self.latency_ns = kernel, feed, pods.endless, latency_ns
         self.duration_ns_P, self.deadline_ns_P = integers(pods.duration_ns_P), integers(pods.deadline_ns_P)
         self.log_FA = np.empty((FIELDS, self.duration_ns_P.shape[0] + 1), np.int64)
         self.attempts, self.current, self.node_numbers = [], {}, {}
-        self.writes, self.reporting = Fifo(), Fifo()
-        self.drain, self.flush = Wakeup(kernel, self._drain), Wakeup(kernel, self._flush, priority=PRIORITY_LATE)
+        self.writes, self.pending_reports = Fifo(), Fifo()
+        self.send_wakeup = Wakeup(kernel, self._send_writes)
+        self.report_wakeup = Wakeup(kernel, self._write_reports, priority=PRIORITY_LATE)
         self.exits, self.exits_call, self.next_exit_ns = Agenda(), self._run_exits, NEVER
-        self.deliver_call, self.exit_call, self.settle_call = self._deliver, self._exit, (<object> feed).settle
+        self.deliver_call, self.exit_call, self.end_call = self._deliver, self._exit, (<object> feed).settle
 
     cpdef Attempt attempt(self, str uid):
-        """The attempt with a uid. Raises KeyError once the scheduler has seen its end."""
+        """Return the attempt with a uid. Raise KeyError once the scheduler has seen it end."""
         cdef Py_ssize_t number = 0
         cdef Py_UCS4 digit
         for digit in uid:
@@ -92,7 +95,7 @@ cdef class DirectPods:
         return <Attempt> self.attempts[number]
 
     def columns(self):
-        """The fields of ``Attempts`` without the texts: a view (F, A)."""
+        """Return a view (F, A) of the log, which has the numeric fields of ``Attempts``."""
         return np.asarray(self.log_FA)[:, : self.attempt_count]
 
     # ---- the apiserver -------------------------------------------------------------------------------------------------------
@@ -120,7 +123,10 @@ cdef class DirectPods:
         return 0
 
     cpdef int write_status(self, Attempt attempt, failure, nominated, int state=UNSCHEDULED, Py_ssize_t wait_reason=0) except -1:
-        """Patch a pending Pod's condition, with the state and wait reason that it means, and its nominated node. None leaves either."""
+        """Update the status of a pending Pod. ``failure`` or ``nominated`` may be None to leave that part unchanged.
+
+        ``failure`` is the PodScheduled condition as (is an error, message). ``state`` and ``wait_reason`` are logged together with it.
+        """
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return 0
         if (failure is None or failure == attempt.failure) and (nominated is None or nominated == attempt.nominated):
@@ -130,12 +136,13 @@ cdef class DirectPods:
         if failure is not None:
             attempt.failure, self.log_FA[STATE, attempt.number], self.log_FA[WAIT_REASON, attempt.number] = failure, state, wait_reason
         self.write(FAILED, attempt, (attempt.failure, attempt.nominated))
-        for callback in self.feed.on_unschedulable if attempt.failure is not None else ():
-            callback(attempt.pod, attempt.nominated)
+        if attempt.failure is not None:
+            for callback in self.feed.on_unschedulable:
+                callback(attempt.pod, attempt.nominated)
         return 0
 
     cdef bint bind(self, PodInfo info, int64_t shared_gpu) except -1:
-        """Bind a Pod that the scheduler has assumed as ``info``; false if it is gone. ``shared_gpu`` is NEVER without a share."""
+        """Bind an assumed Pod; return False if it has ended. ``shared_gpu`` is the index of the GPU that it shares, or NEVER."""
         cdef Attempt attempt = self.attempt(info.uid)
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return False
@@ -149,7 +156,7 @@ cdef class DirectPods:
         return True
 
     def pods_on(self, int64_t node, uids=None):
-        """The Pods that exist on a node, by its number; for -1, the pending ones. With ``uids``, only these attempts are looked at."""
+        """Return the Pods on the node with this number, or the pending Pods for -1. ``uids`` limits the attempts to examine."""
         cdef Attempt attempt
         cdef list found = []
         for attempt in self.current.values() if uids is None else [self.attempts[number] for number in sorted(map(int, uids))]:
@@ -168,54 +175,60 @@ cdef class DirectPods:
             self.log_FA[STATE, attempt.number] = state
             del self.current[attempt.pod]
             self.write(ENDED, attempt, None)
-            self.kernel.insert(self.kernel.now_ns, 0, self.settle_call, (attempt.pod, state))
+            self.kernel.insert(self.kernel.now_ns, 0, self.end_call, (attempt.pod, state))
         return 0
 
     # ---- the watch -----------------------------------------------------------------------------------------------------------
 
     cdef int write(self, int change, Attempt attempt, detail) except -1:
-        if not self.written_count:
-            self.drain.set()
+        if not self.unsent_count:
+            self.send_wakeup.set()
         self.writes.push(change)
         self.writes.push(attempt)
         self.writes.push(detail)
-        self.written_count += 1
+        self.unsent_count += 1
         return 0
 
-    def _drain(self):
-        if not self.travelling_count:
+    def _send_writes(self):
+        """Send the new writes. They join the batch that is in transit, or else start a new batch."""
+        if not self.in_transit_count:
             self.kernel.insert(self.kernel.now_ns + self.latency_ns, 0, self.deliver_call, ())
-        self.travelling_count += self.written_count
-        self.written_count = 0
+        self.in_transit_count += self.unsent_count
+        self.unsent_count = 0
 
     def _deliver(self):
-        cdef Py_ssize_t count = self.travelling_count
+        """Deliver the batch that was in transit to the scheduler and the kubelets."""
+        cdef Py_ssize_t count = self.in_transit_count
         cdef Attempt attempt
         cdef int change
-        self.travelling_count = 0
+        self.in_transit_count = 0
         for _ in range(count):
             change = self.writes.pop()
             attempt = <Attempt> self.writes.pop()
             detail = self.writes.pop()
             if change == CREATED:
-                attempt.info = self.watcher.created(attempt.pod, f"{attempt.number}")
+                attempt.info = self.watcher.on_created(attempt.pod, f"{attempt.number}")
             elif change == FAILED:
                 attempt.seen_failure = detail[0]
-                attempt.info = self.watcher.status_changed(attempt.info, detail[1])
+                attempt.info = self.watcher.on_status_changed(attempt.info, detail[1])
             elif change == BOUND:
                 attempt.is_seen_bound = True
-                self.watcher.bound(attempt.info)
+                self.watcher.on_bound(attempt.info)
                 self.start(attempt)
             elif change == STARTED:
                 self.watcher.started(attempt.info, (self.feed.origin_ns + self.log_FA[READY_NS, attempt.number]) // SECOND)
             else:
                 self.attempts[attempt.number] = None
-                self.watcher.ended(attempt.info, attempt.is_seen_bound)
+                self.watcher.on_ended(attempt.info, attempt.is_seen_bound)
 
     # ---- the kubelets --------------------------------------------------------------------------------------------------------
 
     cdef int start(self, Attempt attempt) except -1:
-        """Timers are not cancelled when a Pod ends early: like a kubelet's, they keep a run from being idle."""
+        """Start a bound Pod, and set the timers for its completion and its deadline.
+
+        The timers are not cancelled if the Pod ends early. As with a kubelet, the completion timer then still keeps the simulation from
+        being idle.
+        """
         cdef Py_ssize_t pod = attempt.pod
         cdef int64_t now_ns = self.kernel.now_ns
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
@@ -223,13 +236,13 @@ cdef class DirectPods:
         self.report(attempt, RUNNING)
         if self.duration_ns_P[pod] != NEVER and not (self.endless and attempt.pod in self.endless):
             self.exits.insert(now_ns + self.duration_ns_P[pod], 0, self.exit_call, (attempt, COMPLETED))
-            self.await_exit(now_ns + self.duration_ns_P[pod])
+            self.schedule_exit_timer(now_ns + self.duration_ns_P[pod])
         if self.deadline_ns_P[pod] != NEVER:
             self.kernel.insert(now_ns + self.deadline_ns_P[pod], PRIORITY_STANDING, self.exit_call, (attempt, TIMED_OUT))
         return 0
 
-    cdef int await_exit(self, int64_t time_ns) except -1:
-        """Only the first exit is in the kernel, whose many short-lived events then pass through a small heap."""
+    cdef int schedule_exit_timer(self, int64_t time_ns) except -1:
+        """Make sure that ``_run_exits`` runs by ``time_ns``. Only the earliest exit is in the main event queue, to keep that small."""
         if time_ns != NEVER and (self.next_exit_ns == NEVER or time_ns < self.next_exit_ns):
             self.next_exit_ns = time_ns
             self.kernel.insert(time_ns, 0, self.exits_call, ())
@@ -239,23 +252,25 @@ cdef class DirectPods:
         if self.kernel.now_ns == self.next_exit_ns:
             self.exits.dispatch(self.next_exit_ns, -1, False)
             self.next_exit_ns = NEVER
-            self.await_exit(self.exits.next_time())
+            self.schedule_exit_timer(self.exits.next_time())
 
     def _exit(self, Attempt attempt, int outcome):
         if self.log_FA[ENDED_NS, attempt.number] == NEVER:
             self.report(attempt, outcome)
 
     cdef int report(self, Attempt attempt, int outcome) except -1:
-        if not self.reporting.size():
-            self.flush.set()
+        """Queue a status that a kubelet reports at the end of this instant."""
+        if not self.pending_reports.size():
+            self.report_wakeup.set()
         attempt.outcome = outcome
-        self.reporting.push(attempt)
+        self.pending_reports.push(attempt)
         return 0
 
-    def _flush(self):
+    def _write_reports(self):
+        """Write the statuses that the kubelets have queued."""
         cdef Attempt attempt
-        while self.reporting.size():
-            attempt = <Attempt> self.reporting.pop()
+        while self.pending_reports.size():
+            attempt = <Attempt> self.pending_reports.pop()
             if attempt.outcome != RUNNING:
                 self.end(attempt, attempt.outcome)
             elif self.log_FA[ENDED_NS, attempt.number] == NEVER:

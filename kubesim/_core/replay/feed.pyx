@@ -1,6 +1,6 @@
-"""The submitting side of a replay: jobs arrive, their Pods are created, and interrupted ones are created again.
+"""Submit the jobs of a workload trace: create their Pods when they arrive, and recreate Pods that were preempted or evicted.
 
-Dimension key: J jobs, P Pods of the trace.
+A gang is a job whose Pods must all run together, so it restarts as a whole. Dimension key: J jobs, P Pods of the trace.
 """
 
 from libc.stdint cimport int64_t
@@ -9,17 +9,17 @@ from kubesim._core.kernel.agenda cimport Agenda
 
 import numpy as np
 
-cdef int64_t LIFE_NS_MIN = 1_000_000_000  # of a Pod that is deleted at a recorded time
-cdef int DEPARTURE_PRIORITY = 1           # after the arrivals of the same instant
+cdef int64_t LIFE_NS_MIN = 1_000_000_000  # the minimum lifetime of a Pod whose deletion time the trace records
+cdef int DELETION_PRIORITY = 1           # an event priority: deletions run after the arrivals of the same instant
 
 
 cdef class Feed:
-    """Submits the jobs of a trace. ``Player`` documents the attributes.
+    """Submits the jobs of a trace. The subclass ``Player`` documents the attributes.
 
     Args:
         kernel: The event loop; the trace's time 0 is now.
         trace: The trace.
-        create: Creates a Pod. Its owner calls ``settle`` when the Pod has ended.
+        create: Creates a Pod. The caller must call ``settle`` when that Pod has ended.
         interrupt: Ends a Pod now as PREEMPTED, EVICTED, SUSPENDED or DELETED, if it exists.
     """
 
@@ -31,18 +31,18 @@ cdef class Feed:
         self.size_J, self.job_P = integers(trace.size_J), integers(trace.job_P)
         self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
         self.live_J, self.restarts_J = np.zeros(trace.job_count, np.int64), np.zeros(trace.job_count, np.uint8)
-        self.has_departures = trace.gone_ns_P is not None
-        if self.has_departures:
+        self.has_deletion_times = trace.gone_ns_P is not None
+        if self.has_deletion_times:
             self.gone_ns_P = integers(trace.gone_ns_P)
         self.arrive_call = self._arrive
-        self.plan()
+        self.schedule_next_arrival()
 
     @property
     def done(self):
         """Whether every job has ended."""
         return self.ended_count == self.size_J.shape[0]
 
-    cdef int plan(self) except -1:
+    cdef int schedule_next_arrival(self) except -1:
         if self.arrived_count < self.size_J.shape[0]:
             self.kernel.insert(self.origin_ns + self.arrival_ns_J[self.arrived_count], 0, self.arrive_call, ())
         return 0
@@ -55,7 +55,7 @@ cdef class Feed:
                 self.submit(self.arrived_count - 1)
             else:
                 self.gate(self.arrived_count - 1)
-        self.plan()
+        self.schedule_next_arrival()
 
     cpdef int submit(self, Py_ssize_t job) except -1:
         """Create the Pods of a job. Raises ValueError unless it has arrived and has no Pods."""
@@ -63,8 +63,9 @@ cdef class Feed:
         if not 0 <= job < self.arrived_count or self.live_J[job]:
             raise ValueError(f"job {job} has not arrived, or was submitted already")
         self.create_job(job)
-        for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job] * self.has_departures):
-            self.plan_departure(pod)
+        if self.has_deletion_times:
+            for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
+                self.schedule_deletion(pod)
         return 0
 
     cpdef int release(self, Py_ssize_t pod) except -1:
@@ -75,13 +76,13 @@ cdef class Feed:
         if not self.live_J[job]:
             self.live_J[job] = self.size_J[job]
         self.create(pod)
-        return self.plan_departure(pod)
+        return self.schedule_deletion(pod)
 
-    cdef int plan_departure(self, Py_ssize_t pod) except -1:
+    cdef int schedule_deletion(self, Py_ssize_t pod) except -1:
         cdef int64_t time_ns
-        if self.has_departures and self.gone_ns_P[pod] != NEVER:
+        if self.has_deletion_times and self.gone_ns_P[pod] != NEVER:
             time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFE_NS_MIN)
-            self.kernel.insert(time_ns, DEPARTURE_PRIORITY, self.interrupt, (pod, DELETED))
+            self.kernel.insert(time_ns, DELETION_PRIORITY, self.interrupt, (pod, DELETED))
         return 0
 
     cdef int create_job(self, Py_ssize_t job) except -1:
@@ -92,9 +93,9 @@ cdef class Feed:
         return 0
 
     cpdef int settle(self, Py_ssize_t pod, int state) except -1:
-        """An attempt has ended and its object is gone. Unless it finished, the Pod is created again; in a gang, all of them."""
+        """Handle the end of a Pod whose object is gone. Unless it finished, recreate it or, if it is in a gang, the whole gang."""
         cdef Py_ssize_t other, job = self.job_P[pod]
-        cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_departures and self.gone_ns_P[pod] != NEVER)
+        cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_deletion_times and self.gone_ns_P[pod] != NEVER)
         for callback in self.on_end:
             callback(pod, state)
         if not is_final and not self.gang_J[job]:
@@ -124,5 +125,5 @@ cdef class Feed:
 
 
 def integers(values):
-    """The values as a contiguous int64 array."""
+    """Return the values as a contiguous int64 array."""
     return np.ascontiguousarray(values, np.int64)

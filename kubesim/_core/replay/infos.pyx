@@ -1,6 +1,6 @@
-"""The scheduler's record of a Pod, straight from the columns of a trace. ``FactsMemo.info`` of the Pod's object is the reference.
+"""Build the scheduler's record of a Pod (``PodInfo``) directly from the arrays of a workload trace, without creating an API object.
 
-Dimension key: P Pods, J jobs, R resources.
+The reference implementation is ``FactsMemo.info``, applied to the Pod's object. Dimension key: P Pods, J jobs, R resources.
 """
 
 from libc.stdint cimport int64_t, uint8_t
@@ -15,13 +15,13 @@ from kubesim._core.replay.feed import integers
 
 
 cdef class Infos:
-    """Makes records without objects.
+    """Creates the ``PodInfo`` of each Pod of a trace.
 
     Args:
-        trace: A trace from a table: cpu and memory come first, and are requested even when they are 0.
+        trace: A trace that was built from a table. Its first resources are cpu and memory, which count as requested even if they are 0.
         columns: (resource of the trace, column of the node table), in the order of a ``Demand``.
         template_of: Returns the full record of a Pod; it is called once per template.
-        source: Builds the objects that are read.
+        source: Builds the API object of a Pod when it is first read.
     """
 
     def __init__(self, trace, columns, template_of, source):
@@ -31,7 +31,7 @@ cdef class Infos:
         self.order_R, self.column_R = map(integers, zip(*columns))
 
     cpdef PodInfo info(self, Py_ssize_t pod, uid):
-        """A new record. Consecutive equal Pods of a job share their facts."""
+        """Return a new record. Consecutive Pods of a job with equal requests share their parsed spec (``facts``)."""
         cdef Py_ssize_t job = self.job_P[pod], width = self.requests_PR.shape[1]
         cdef const int64_t *requests = &self.requests_PR[pod, 0]
         cdef PodInfo template = self.templates.get(self.template_J[job])

@@ -1,4 +1,7 @@
-"""Write the scheduler's outcomes into the log of a direct replay; ``ApiPublisher`` sends them as requests in a cluster."""
+"""Record the scheduler's bindings, failures and evictions in a *direct replay*, which runs a workload trace without an API server.
+
+In a cluster, ``ApiPublisher`` sends them as API requests instead.
+"""
 
 cimport cython
 
@@ -12,26 +15,27 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 @cython.final
 cdef class DirectPublisher(Publisher):
-    """``wait_reason`` returns the number of the cause that a failure's message gives."""
+    """Writes outcomes to ``store``. ``wait_reason(message)`` returns the numeric code of the cause in a failure message."""
 
     cdef DirectPods store
     cdef public GpuColumns gpus  # of the scheduler's node table
     cdef object wait_reason
-    cdef dict wait_reasons       # by ``Failure.reasons``
+    cdef dict wait_reasons       # caches the code for each value of ``Failure.reasons``
 
     def __init__(self, DirectPods store not None, wait_reason):
         self.store, self.wait_reason, self.wait_reasons = store, wait_reason, {}
 
     cpdef bint bind_at_once(self, PodInfo info) except -1:
         """Bind an assumed Pod; false if it was deleted meanwhile."""
+        # ``info.gpus`` is (indexes of the Pod's GPUs, thousandths of each).
         cdef bint has_share = info.gpus is not None and self.gpus.share(info) and info.gpus[0]
         return self.store.bind(info, info.gpus[0][0] if has_share else NEVER)
 
     cpdef bound(self, PodInfo info, node_name):
-        """The log has the binding already."""
+        """Do nothing: ``bind_at_once`` has already recorded the binding."""
 
     cpdef failed(self, PodInfo info, Failure failure, bint is_queued):
-        """Write what differs from the status that the scheduler has seen."""
+        """Write the Pod's condition and nominated node, each only if it differs from what the scheduler has last seen."""
         if not is_queued:
             return
         cdef Attempt attempt = self.store.attempt(info.uid)
@@ -41,9 +45,9 @@ cdef class DirectPublisher(Publisher):
             self.store.write_status(attempt, None, nominated)
         else:
             state = SCHEDULER_ERROR if failure.is_error else UNSCHEDULABLE
-            self.store.write_status(attempt, condition, nominated, state, self.number_of(failure))
+            self.store.write_status(attempt, condition, nominated, state, self.wait_reason_code(failure))
 
-    cdef Py_ssize_t number_of(self, Failure failure) except -1:
+    cdef Py_ssize_t wait_reason_code(self, Failure failure) except -1:
         if failure.reasons is None:
             return self.wait_reason(failure.message)
         number = self.wait_reasons.get(failure.reasons)

@@ -4,5 +4,9 @@ from kubesim.studies.replay.direct.scheduler import DirectScheduler
 
 class Watcher:
     def __init__(
-        self, loop: DirectScheduler, infos: Infos | None, events: tuple[ClusterEvent, ClusterEvent, ClusterEvent], shows_objects: bool
+        self,
+        loop: DirectScheduler,
+        infos: Infos | None,
+        events: tuple[ClusterEvent, ClusterEvent, ClusterEvent],
+        plugins_read_objects: bool,
     ) -> None: ...

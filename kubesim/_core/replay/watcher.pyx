@@ -1,4 +1,7 @@
-"""What the scheduler of a direct replay does with each write that its watch delivers; ``Scheduler._on_pod`` does it in a cluster."""
+"""The scheduler's handlers for Pod changes in a *direct replay*, which runs a workload trace without an API server.
+
+``DirectPods`` calls them when a write is delivered. In a cluster, ``Scheduler._on_pod`` does this job.
+"""
 
 cimport cython
 from libc.stdint cimport int64_t
@@ -9,34 +12,35 @@ from kubesim._core.scheduler.pods cimport PodInfo
 
 @cython.final
 cdef class Watcher:
-    """Feeds a ``DirectScheduler``, which builds whatever objects are needed.
+    """Updates the queue and the cache of a ``DirectScheduler``. API objects are built only if something reads them.
 
     Args:
         loop: The scheduler.
         infos: Makes the records of Pods; None if they were given as objects.
         events: POD_ADD, ASSIGNED_POD_ADD and ASSIGNED_POD_DELETE.
-        shows_objects: Whether a plugin may read the objects of bound Pods and of events.
+        plugins_read_objects: Whether a plugin may read the objects of bound Pods and of events.
     """
 
-    def __init__(self, loop, Infos infos, events, bint shows_objects):
-        self.loop, self.infos, self.shows_objects = loop, infos, shows_objects
+    def __init__(self, loop, Infos infos, events, bint plugins_read_objects):
+        self.loop, self.infos, self.plugins_read_objects = loop, infos, plugins_read_objects
         self.kernel, self.queue, self.wakeup, self.outcomes = loop.kernel, loop.queue, loop.wakeup, loop.outcomes
         self.pod_add, self.assigned_add, self.assigned_delete = events
         self.cache, self.start_log = loop.engine.cache, loop.engine.table.start_log
         self.gangs, self.gangs_by_name = loop.engine.gangs, loop.engine.gangs.by_name
 
-    cdef PodInfo created(self, Py_ssize_t pod, uid):
+    cdef PodInfo on_created(self, Py_ssize_t pod, uid):
+        """Add a new Pod of the trace to the scheduling queue and to its gang, and return its record."""
         cdef PodInfo info = self.loop.info_of_object(pod, uid) if self.infos is None else self.infos.info(pod, uid)
         if info.facts.group:
             gang = self.gangs_by_name.get((info.namespace, info.facts.group)) or self.gangs.of(info)
             gang.members[uid] = None
         self.queue.add(info, self.kernel.now_ns)
-        self.happened(self.pod_add, None, info)
+        self.notify_queue(self.pod_add, None, info)
         self.wakeup.set()
         return info
 
-    cdef PodInfo status_changed(self, PodInfo info, nominated):
-        """The condition or the nominated node of a pending Pod changed. Returns its current record."""
+    cdef PodInfo on_status_changed(self, PodInfo info, nominated):
+        """Handle a change of the condition or the nominated node of a pending Pod. Return the Pod's current record."""
         if nominated != (info.nominated_name() or "") and info.uid in self.queue.pods:
             info = info.nominated_to(nominated)
             self.outcomes.adopt_nomination(info)
@@ -46,19 +50,19 @@ cdef class Watcher:
         self.wakeup.set()
         return info
 
-    cdef int bound(self, PodInfo info) except -1:
+    cdef int on_bound(self, PodInfo info) except -1:
         self.cache.assumed.pop(info.uid, None)
-        if self.shows_objects and info._obj is not None:
+        if self.plugins_read_objects and info._obj is not None:
             self.loop.show_bound(info)
-        return self.happened(self.assigned_add, None, info)
+        return self.notify_queue(self.assigned_add, None, info)
 
     cdef int started(self, PodInfo info, int64_t seconds) except -1:
         info.started, info.nominated = seconds, None
-        if self.shows_objects and info._obj is not None:
+        if self.plugins_read_objects and info._obj is not None:
             self.loop.show_started(info)
         return self.start_log.append(info.row)
 
-    cdef int ended(self, PodInfo info, bint is_bound) except -1:
+    cdef int on_ended(self, PodInfo info, bint is_bound) except -1:
         if not is_bound:
             self.loop.pending_removed(info)
             return 0
@@ -69,14 +73,15 @@ cdef class Watcher:
             if not members:
                 del self.gangs_by_name[key]
         self.cache.remove(info.uid)
-        return self.happened(self.assigned_delete, info, None)
+        return self.notify_queue(self.assigned_delete, info, None)
 
-    cdef int happened(self, event, PodInfo old, PodInfo new) except -1:
+    cdef int notify_queue(self, event, PodInfo old, PodInfo new) except -1:
+        """Pass a cluster event to the scheduling queue, and wake the scheduler if that requeued a Pod."""
         if not self.queue.pods:
             return 0
-        cdef bint shows = self.shows_objects and self.queue.reads_objects()
-        before = old.obj if shows and old is not None else None
-        after = new.obj if shows and new is not None else None
+        cdef bint needs_objects = self.plugins_read_objects and self.queue.reads_objects()
+        before = old.obj if needs_objects and old is not None else None
+        after = new.obj if needs_objects and new is not None else None
         if self.queue.event(event, before, after, self.kernel.now_ns):
             self.wakeup.set()
         return 0
