@@ -1,10 +1,10 @@
-"""The event loop of a batch queue: it follows a player's Pods, and carries out the decisions of a ``Strategy``.
+"""Run a batch queue in front of the scheduler: track the jobs of a replay, and start or suspend them as a ``Strategy`` decides.
 
-A decision comes after all other events of its instant. It releases one unit at a time and lets the scheduler place it, within the same
-instant, before it looks at the next. Pods that end during a decision are counted in the next one.
-After a warm start, the first decision has only the jobs that were running, so that no order and no caller can put others before them.
-
-Dimension key: Q waiting jobs.
+A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. It is identified by the index of its first Pod.
+A *decision* is one pass over the queue, and runs after all other events of its simulated instant. It releases one unit at a time, and
+lets the scheduler place that unit before it considers the next. Pods that end during a decision are accounted for in the next one.
+In a *warm start*, the trace begins with jobs that are already running. The first decision then has only those jobs, so that no other
+job can take their nodes.
 """
 
 cimport cython
@@ -13,7 +13,7 @@ from libc.stdint cimport int64_t
 from kubesim._core.batch.jobs cimport ABSENT, ENDLESS, GIVEN_UP, RUNNING, SUBMITTED, WAITING, Jobs
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.room cimport Need, Room
+from kubesim._core.batch.room cimport UnitRequest, Room
 from kubesim._core.batch.strategy cimport FINISHED, SUSPEND, Strategy
 from kubesim._core.batch.timeline cimport Timeline
 from kubesim._core.batch.walk cimport Walk
@@ -23,46 +23,46 @@ from kubesim._core.replay.feed cimport COMPLETED, SUSPENDED, TIMED_OUT
 import numpy as np
 
 cdef enum:
-    LAST = 2000           # a priority after that of deadlines; the kernel runs it although it counts as a background timer
-    FUTILE_MAX = 10_000   # suspensions in a row of units that have made no progress
+    LAST = 2000               # an event priority after that of deadlines; the event loop runs it although it counts as a background timer
+    NO_PROGRESS_MAX = 10_000  # the limit on consecutive suspensions of units that have made no progress
 
 PRIORITY_LAST = LAST
 
 
 @cython.final
 cdef class Dispatcher:
-    """Attaches itself to a player.
+    """Connects a batch queue to a replay. The constructor registers the callbacks on ``player``.
 
     Args:
-        player: The replay.
-        strategy: Decides.
-        quota: Or None. It is charged here, unless the strategy suspends.
-        nodes: Knows the row of each node.
-        timing: A ``Timing``.
+        player: The ``Player`` that submits the jobs of the trace.
+        strategy: Decides which units start or are suspended.
+        quota: The owners' quotas, or None. Jobs are charged here, except with a ``Reshuffle``, which charges them itself.
+        nodes: Maps node names to rows (node indexes), and Pods to their GPUs.
+        timing: A ``Timing`` with the latencies and the interval between decisions.
 
     Attributes:
-        pauses: Stop the kernel at each decision at which a job can start, until ``resume`` or ``skip``.
-        is_paused: Whether it has.
+        pauses: If true, the simulation stops at each decision at which a job can start, until ``resume`` or ``skip``.
+        is_paused: Whether the simulation is stopped at such a decision.
     """
 
     cdef object player, nodes, timing, step_call, alarm_call
     cdef Agenda kernel
     cdef int64_t origin_ns, latency_ns, cycle_ns, interval_ns
     cdef Strategy strategy
-    cdef Walk walk                 # the strategy, or None if it suspends
+    cdef Walk in_order                 # the same object as ``strategy``, or None if the strategy suspends jobs
     cdef readonly Jobs jobs
-    cdef Room room
+    cdef Room resources
     cdef Order order
     cdef Quota quota
-    cdef Timeline timeline         # or None
-    cdef list ended                # Pods that have ended since the last decision, and ~unit for a unit that has to start again
-    cdef list deferred             # jobs that wait for the first decision after a warm start to end; then None
-    cdef bint is_due               # something has happened since the last decision began
-    cdef bint is_deciding, is_step_set, nodes_change, has_one_row
-    cdef int64_t alarm_ns          # the last one that was set
-    cdef Py_ssize_t released       # the unit that the scheduler is placing, or -1
-    cdef int64_t stuck_ns          # since when a unit is held although no running unit will end, or -1
-    cdef Py_ssize_t futile_count
+    cdef Timeline timeline             # None without backfilling
+    cdef list ended                    # the Pods that have ended since the last decision, and ~unit for each unit that must be queued again
+    cdef list deferred                 # in a warm start, the jobs that wait for the first decision to end; otherwise None
+    cdef bint is_due                   # something has happened since the last decision began
+    cdef bint is_deciding, is_step_scheduled, nodes_may_change, has_one_row
+    cdef int64_t alarm_ns              # the time of the last timer that ``wake`` has set
+    cdef Py_ssize_t released           # the unit that the scheduler is placing, or -1
+    cdef int64_t stuck_ns              # since when a unit has been blocked although no running unit will ever end, or -1
+    cdef Py_ssize_t no_progress_count  # consecutive suspensions of units that had made no progress
     cdef public bint pauses
     cdef readonly bint is_paused
 
@@ -70,12 +70,12 @@ cdef class Dispatcher:
         self.player, self.nodes, self.timing = player, nodes, timing
         self.kernel, self.origin_ns = player.kernel, player.origin_ns
         self.latency_ns, self.cycle_ns, self.interval_ns = timing.latency_ns, timing.cycle_ns, timing.interval_ns
-        self.nodes_change = nodes.may_change
-        self.has_one_row = strategy.room.row_count == 1 and not nodes.may_change
+        self.nodes_may_change = nodes.may_change
+        self.has_one_row = strategy.resources.row_count == 1 and not nodes.may_change
         self.strategy, self.quota = strategy, quota
-        self.jobs, self.room, self.order = strategy.jobs, strategy.room, strategy.order
-        self.walk = strategy if isinstance(strategy, Walk) else None
-        self.timeline = None if self.walk is None else self.walk.timeline
+        self.jobs, self.resources, self.order = strategy.jobs, strategy.resources, strategy.order
+        self.in_order = strategy if isinstance(strategy, Walk) else None
+        self.timeline = None if self.in_order is None else self.in_order.timeline
         self.ended = []
         self.deferred = [] if player.trace.done_ns_J.any() else None
         self.alarm_ns = self.released = self.stuck_ns = -1
@@ -91,17 +91,17 @@ cdef class Dispatcher:
     cdef int set_state(self, Py_ssize_t unit, int state) except -1:
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         self.jobs.set_state(unit, state)
-        if self.walk is None:
+        if self.in_order is None:
             return self.order.update(job, self.jobs.queued_J[job] or self.jobs.active_J[job])
         if self.quota is not None:
             self.quota.set_charged(job, self.jobs.active_J[job] > 0)
         return self.order.update(job, self.jobs.queued_J[job] > 0)
 
-    # ---- what the player reports ---------------------------------------------------------------------------------------------
+    # ---- callbacks of the replay ---------------------------------------------------------------------------------------------
 
     def _arrived(self, Py_ssize_t job):
         cdef Py_ssize_t unit, first = self.jobs.first_pod_J[job]
-        cdef Need need
+        cdef UnitRequest request
         if self.deferred is not None and not self.jobs.done_ns_J[job]:
             self.deferred.append(job)
             self.wake(0)
@@ -109,20 +109,20 @@ cdef class Dispatcher:
         if self.quota is not None and not self.quota.is_possible(job):
             return
         for unit in range(first, first + (1 if self.jobs.gang_J[job] else self.jobs.size_J[job])):
-            need = self.room.least(unit)
+            request = self.resources.lower_request(unit)
             self.set_state(unit, WAITING)
-            if not self.nodes_change and self.room.count(self.room.size_NC, &need) < need.count:
+            if not self.nodes_may_change and self.resources.count(self.resources.size_NC, &request) < request.count:
                 self.give_up(unit)
         self.wake(0)
 
     def _bound(self, Py_ssize_t pod, node_name):
         cdef Py_ssize_t unit = self.jobs.unit_of(pod), job = self.jobs.job_P[pod]
-        if self.room.row_P[pod] >= 0:
+        if self.resources.row_P[pod] >= 0:
             return
         cdef Py_ssize_t row = 0 if self.has_one_row else self.nodes.row_of(node_name)
-        self.room.enter(pod, row, self.nodes.devices_of(pod, row) if self.room.width > self.room.resource_count else ())
+        self.resources.add_pod(pod, row, self.nodes.devices_of(pod, row) if self.resources.width > self.resources.resource_count else ())
         if self.timeline is not None:
-            self.timeline.enter(pod, min(self.now_ns() + self.jobs.estimate_ns_J[job], ENDLESS))
+            self.timeline.add_pod(pod, min(self.now_ns() + self.jobs.estimate_ns_J[job], ENDLESS))
         self.jobs.bound_P[unit] += 1
         if self.jobs.bound_P[unit] == self.jobs.unit_size(job):
             self.jobs.started_ns_P[unit] = self.now_ns()
@@ -134,24 +134,25 @@ cdef class Dispatcher:
     def _ended(self, Py_ssize_t pod, int state):
         self.ended.append(pod)
         if state == COMPLETED or state == TIMED_OUT:
-            self.jobs.left_ns_P[pod] = self.futile_count = 0
+            self.jobs.left_ns_P[pod] = self.no_progress_count = 0
         if state != SUSPENDED:
             self.wake(self.latency_ns)
 
     def _requeued(self, Py_ssize_t unit):
         self.ended.append(~unit)
 
-    cdef int count_ends(self) except -1:
+    cdef int process_ends(self) except -1:
+        """Process ``self.ended``: free the resources of the Pods that ended, and queue interrupted units again."""
         cdef Py_ssize_t pod, unit
         for pod in self.ended:
-            if pod < 0:
+            if pod < 0:  # ~unit
                 self.set_state(~pod, WAITING)
                 continue
             unit = self.jobs.unit_of(pod)
-            if self.room.row_P[pod] >= 0:
+            if self.resources.row_P[pod] >= 0:
                 if self.timeline is not None:
-                    self.timeline.leave(pod)
-                self.room.leave(pod)
+                    self.timeline.remove_pod(pod)
+                self.resources.remove_pod(pod)
                 self.jobs.bound_P[unit] -= 1
             if not self.jobs.bound_P[unit]:
                 self.set_state(unit, ABSENT)
@@ -161,7 +162,7 @@ cdef class Dispatcher:
     # ---- timers --------------------------------------------------------------------------------------------------------------
 
     cpdef int wake(self, int64_t delay_ns) except -1:
-        """Decide after a delay, or at the first multiple of the interval from then on."""
+        """Request a decision after a delay. With a decision interval, round the time up to a multiple of that interval."""
         cdef int64_t time_ns = self.now_ns() + delay_ns
         if self.interval_ns:
             time_ns = (time_ns + self.interval_ns - 1) // self.interval_ns * self.interval_ns
@@ -177,48 +178,51 @@ cdef class Dispatcher:
         if is_new_decision:
             self.is_due = True
         else:
-            self.is_step_set = False
+            self.is_step_scheduled = False
         self.step_now()
 
     cdef int step_now(self) except -1:
-        if not self.is_step_set and not self.is_paused:
-            self.is_step_set = True
+        """Schedule ``_step`` for the end of this instant, unless it is scheduled already or the queue is paused."""
+        if not self.is_step_scheduled and not self.is_paused:
+            self.is_step_scheduled = True
             self.kernel.insert(self.kernel.now_ns, LAST, self.step_call, ())
         return 0
 
     cdef int step_after(self, int64_t delay_ns) except -1:
-        """Go on with the decision once the scheduler has acted."""
+        """Continue the current decision after a delay, which gives the scheduler time to act."""
         if not delay_ns:
             return self.step_now()
-        self.is_step_set = True
+        self.is_step_scheduled = True
         self.kernel.insert(self.kernel.now_ns + delay_ns, 0, self.alarm_call, (False,))
         return 0
 
     # ---- deciding ------------------------------------------------------------------------------------------------------------
 
     def _step(self):
-        self.is_step_set = False
+        """Begin or continue a decision, and carry out its next action: release one unit, suspend units, or finish."""
+        self.is_step_scheduled = False
         if self.released >= 0 and self.jobs.state_P[self.released] == SUBMITTED:  # the scheduler did not place it
             self.is_deciding, self.is_due = False, True
         self.released = -1
-        if self.is_deciding and self.walk is None:
-            self.count_ends()
-        if not self.is_deciding and not (self.is_due and self.begin()):
-            return
+        if self.is_deciding and self.in_order is None:
+            self.process_ends()
+        if not self.is_deciding:
+            if not self.is_due or not self.begin():
+                return
         cdef Py_ssize_t unit = self.strategy.next_start()
         if unit == FINISHED:
             self.finish()
         elif unit == SUSPEND:
             self.suspend()
         else:
-            self.release(unit, self.room.limit_N if self.strategy.is_limited else None)
+            self.release(unit, self.resources.limit_N if self.strategy.is_limited else None)
             self.released = unit
             self.step_after(2 * self.latency_ns + self.cycle_ns * self.jobs.unit_size(self.jobs.job_P[unit]))
 
     cdef bint begin(self) except -1:
-        """Returns whether the decision can go on."""
+        """Begin a decision. Return False if no unit is queued, or if the simulation was paused for the user to choose."""
         self.is_due = False
-        self.count_ends()
+        self.process_ends()
         if not self.jobs.queued_count:
             self.admit_deferred()
             return False
@@ -236,6 +240,7 @@ cdef class Dispatcher:
         return 0
 
     cdef int release(self, Py_ssize_t unit, limit_N) except -1:
+        """Create the Pods of a unit. ``limit_N``, unless None, is the most Pods of the unit that each node may get."""
         self.set_state(unit, SUBMITTED)
         if limit_N is not None:
             self.player.confine(unit, limit_N.copy())
@@ -247,32 +252,35 @@ cdef class Dispatcher:
         cdef int64_t cost_ns = self.timing.resume_cost_ns
         for unit in self.strategy.victims:
             job = self.jobs.job_P[unit]
-            self.futile_count = 0 if self.jobs.save_progress(unit, self.now_ns(), cost_ns) else self.futile_count + 1
+            self.no_progress_count = 0 if self.jobs.save_progress(unit, self.now_ns(), cost_ns) else self.no_progress_count + 1
             self.player.suspend(unit, self.jobs.work_ns_J[job] - self.jobs.left_ns_P[unit])
-        if self.futile_count > FUTILE_MAX and self.interval_ns:
+        if self.no_progress_count > NO_PROGRESS_MAX and self.interval_ns:
             raise ValueError("the queue keeps suspending jobs before they make progress; expected an interval above resume_cost")
         return self.step_after(2 * self.latency_ns)
 
     cdef int finish(self) except -1:
         self.is_deciding = False
-        if self.deferred is not None or (self.walk is not None and self.walk.is_chosen_only):
+        if self.deferred is not None or (self.in_order is not None and self.in_order.is_chosen_only):
             self.admit_deferred()
             self.is_due = True
         if self.is_due:
             return self.step_now()
-        if self.strategy.first_held >= 0:
-            self.attend(self.strategy.first_held)
+        if self.strategy.first_blocked >= 0:
+            self.handle_blocked(self.strategy.first_blocked)
         if self.interval_ns and self.timing.is_ranked and self.jobs.queued_count and self.jobs.ending_count:
             self.wake(1)
         return 0
 
-    cdef int attend(self, Py_ssize_t unit) except -1:
-        """An autoscaler has to see the first held unit. If no running unit will ever make room for it, it is given up."""
+    cdef int handle_blocked(self, Py_ssize_t unit) except -1:
+        """Handle the first unit that could not start.
+
+        Release it if an autoscaler needs to see pending Pods. If no running unit will ever end, give up on it after ``patience_ns``.
+        """
         if self.timing.shows_first and self.jobs.state_P[unit] == WAITING:
             self.release(unit, None)
-        if self.jobs.ending_count or (self.walk is None and not self.strategy.blocking):
+        if self.jobs.ending_count or (self.in_order is None and not self.strategy.blocking):
             return 0
-        cdef int64_t patience_ns = self.timing.patience_ns if self.nodes_change or self.jobs.state_P[unit] == SUBMITTED else 0
+        cdef int64_t patience_ns = self.timing.patience_ns if self.nodes_may_change or self.jobs.state_P[unit] == SUBMITTED else 0
         if self.stuck_ns < 0:
             self.stuck_ns = self.now_ns()
         if self.now_ns() < self.stuck_ns + patience_ns:
@@ -282,12 +290,12 @@ cdef class Dispatcher:
         return self.wake(0)
 
     cdef int give_up(self, Py_ssize_t unit) except -1:
-        """Leave a unit to the scheduler, which says why it does not fit."""
+        """Stop waiting for a unit, and release its Pods so that the scheduler reports why they do not fit."""
         if self.jobs.state_P[unit] == WAITING:
             self.player.release(unit)
         return self.set_state(unit, GIVEN_UP)
 
-    # ---- stepping ------------------------------------------------------------------------------------------------------------
+    # ---- decisions made by the user ------------------------------------------------------------------------------------------
 
     cdef bint can_start(self, Py_ssize_t job) except -1:
         cdef Py_ssize_t unit = self.jobs.next_queued(job, 0)
@@ -296,26 +304,28 @@ cdef class Dispatcher:
         return self.jobs.state_P[unit] == WAITING and self.strategy.fits_now(unit)
 
     cdef bint has_choice(self) except -1:
+        """Return whether any queued job can start now."""
         cdef Py_ssize_t job
-        self.order.sieve.open(False, False)
-        while (job := self.order.take()) >= 0 and not self.can_start(job):
-            pass
-        self.walk.start_over(-1)
+        self.order.job_filter.reset(False, False)
+        job = self.order.take()
+        while job >= 0 and not self.can_start(job):
+            job = self.order.take()
+        self.in_order.start_over(-1)
         return job >= 0
 
     def choices(self):
-        """While paused: the queued jobs in the queue's order, and whether each can start."""
+        """While paused, return two arrays: the queued jobs in the queue's order, and whether each can start."""
         cdef Py_ssize_t job
         cdef list jobs = []
-        self.order.sieve.open(False, False)
+        self.order.job_filter.reset(False, False)
         while (job := self.order.take()) >= 0:
             jobs.append(job)
-        self.walk.start_over(-1)
+        self.in_order.start_over(-1)
         return np.array(jobs, np.int64), np.array([self.can_start(job) for job in jobs], bool)
 
     def resume(self, Py_ssize_t job):
-        """Start a job that can start, and decide again. With -1, the queue makes the whole decision."""
-        self.walk.start_over(job)
+        """Start ``job``, which must be able to start, and then decide again. With -1, let the strategy make the whole decision."""
+        self.in_order.start_over(job)
         self.is_paused, self.is_deciding = False, True
         self.step_now()
 

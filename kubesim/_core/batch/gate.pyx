@@ -1,4 +1,4 @@
-"""Quotas without a batch queue: a job goes to the scheduler as soon as its owner's quota admits it."""
+"""Enforce quotas in a replay that has no batch queue: a job is submitted to the scheduler as soon as its owner's quota admits it."""
 
 cimport cython
 
@@ -11,7 +11,10 @@ from kubesim._core.batch.dispatcher import PRIORITY_LAST
 
 @cython.final
 cdef class QuotaGate:
-    """Attaches itself to a player. A job holds its quota until it has ended. Jobs that need not borrow go first."""
+    """Holds back arriving jobs until their quota admits them. The constructor registers the callbacks on the replay's ``player``.
+
+    A job counts against its quota until it has ended. Jobs within their owner's quota are submitted before jobs that borrow from others.
+    """
 
     cdef object submit
     cdef Order order
@@ -21,7 +24,7 @@ cdef class QuotaGate:
     def __init__(self, player, Order order not None):
         self.submit = player.submit
         self.order = order
-        self.quota = order.sieve.quota
+        self.quota = order.job_filter.quota
         self.wakeup = Wakeup(player.kernel, self._decide, priority=PRIORITY_LAST)
         player.gate = self._arrived
         player.on_job_end.append(self._ended)
@@ -38,8 +41,8 @@ cdef class QuotaGate:
     def _decide(self):
         cdef Py_ssize_t job
         cdef int may_borrow
-        for may_borrow in range(1 + self.quota.borrowing):
-            self.order.sieve.open(True, may_borrow)
+        for may_borrow in range(1 + self.quota.borrowing):  # first without borrowing, then with it if it is enabled
+            self.order.job_filter.reset(True, may_borrow)
             while (job := self.order.peek()) >= 0:
                 self.order.update(job, False)
                 self.quota.set_charged(job, True)

@@ -1,3 +1,5 @@
+# Declarations for jobs.pyx, the state of the jobs in a batch queue. A unit is what starts at once: a gang, or one Pod of a job of
+# independent Pods. It is identified by the index of its first Pod. Dimension key: J jobs, P Pods.
 cimport cython
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
@@ -5,7 +7,7 @@ cdef extern from *:
     """
     #define KUBESIM_ENDLESS (INT64_C(1) << 61)
     """
-    const int64_t ENDLESS "KUBESIM_ENDLESS"  # a duration without an end, and a time that never comes; two of them can be added
+    const int64_t ENDLESS "KUBESIM_ENDLESS"  # an infinite duration or time; the sum of two does not overflow
 
 cdef enum:  # the state of a unit
     ABSENT     # it has not arrived, or has ended
@@ -18,21 +20,21 @@ cdef enum:  # the state of a unit
 @cython.final
 cdef class Jobs:
     cdef const int64_t[::1] first_pod_J, size_J, job_P, priority_J
-    cdef const int64_t[::1] done_ns_J      # how long it had run at a warm start
-    cdef const int64_t[::1] work_ns_J      # how long it runs, up to its time limit
+    cdef const int64_t[::1] done_ns_J      # how long the job had already run when the replay began
+    cdef const int64_t[::1] work_ns_J      # how long the job runs, up to its time limit
     cdef const int64_t[::1] estimate_ns_J  # how long backfilling expects it to run; at least 1
     cdef const uint8_t[::1] gang_J
     cdef const uint8_t[::1] ends_J         # whether it will end once it runs
-    cdef uint8_t[::1] state_P              # of each unit, at its first Pod; so are the next four
+    cdef uint8_t[::1] state_P              # this and the next four arrays describe a unit, at the index of its first Pod
     cdef int32_t[::1] bound_P              # how many of its Pods have a node
-    cdef int64_t[::1] started_ns_P         # of its current run
+    cdef int64_t[::1] started_ns_P         # when its current run started
     cdef int64_t[::1] left_ns_P            # the work left at the start of its current or next run, with the cost of resuming
     cdef int64_t[::1] saved_ns_P           # its progress at its last suspension
-    cdef int32_t[::1] queued_J             # units that are WAITING or SUBMITTED
-    cdef int32_t[::1] active_J             # units that are SUBMITTED or RUNNING
+    cdef int32_t[::1] queued_J             # the number of the job's units that are WAITING or SUBMITTED
+    cdef int32_t[::1] active_J             # the number of the job's units that are SUBMITTED or RUNNING
     cdef int64_t[::1] cursor_J             # no earlier unit of the job is queued
-    cdef Py_ssize_t queued_count           # units of all jobs
-    cdef readonly Py_ssize_t ending_count  # running units that will end
+    cdef Py_ssize_t queued_count           # the number of queued units of all jobs
+    cdef readonly Py_ssize_t ending_count  # the number of running units that will end
 
     cdef Py_ssize_t unit_of(self, Py_ssize_t pod) noexcept
     cdef Py_ssize_t unit_size(self, Py_ssize_t job) noexcept

@@ -1,8 +1,9 @@
 """The state and the progress of each job in a batch queue.
 
-A unit is what starts at once: a gang, or one Pod of a job of independent Pods. Its number is that of its first Pod.
+A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. It is identified by the index of its first Pod.
+jobs.pxd describes the states of a unit and the arrays.
 
-Dimension key: J jobs, P Pods, Q some jobs.
+Dimension key: J jobs, P Pods, Q selected jobs.
 """
 
 cimport cython
@@ -16,7 +17,7 @@ ENDLESS_NS = ENDLESS
 
 @cython.final
 cdef class Jobs:
-    """Times are nanoseconds on the trace's clock. All arrays are contiguous; ``ends_J`` is bool, and the others are int64."""
+    """Per-job and per-unit arrays. Times are nanoseconds on the trace's clock. ``ends_J`` is contiguous bool, and the others int64."""
 
     def __init__(self, trace, priority_J, work_ns_J, estimate_ns_J, ends_J):
         self.first_pod_J = np.ascontiguousarray(trace.first_pod_J, np.int64)
@@ -42,11 +43,11 @@ cdef class Jobs:
         return self.first_pod_J[job] if self.gang_J[job] else pod
 
     cdef Py_ssize_t unit_size(self, Py_ssize_t job) noexcept:
-        """The number of Pods in each unit of a job."""
+        """Return the number of Pods in each unit of a job."""
         return self.size_J[job] if self.gang_J[job] else 1
 
     cdef Py_ssize_t next_queued(self, Py_ssize_t job, Py_ssize_t start) noexcept:
-        """The job's first queued unit from the Pod ``start`` on, or -1."""
+        """Return the job's first queued unit whose index is at least ``start``, or -1."""
         cdef Py_ssize_t unit = max(start, self.cursor_J[job])
         cdef Py_ssize_t end = self.first_pod_J[job] + self.size_J[job]
         while self.queued_J[job] and unit < end:
@@ -78,28 +79,28 @@ cdef class Jobs:
         return max(self.left_ns_P[unit] - (now_ns - self.started_ns_P[unit]), 0)
 
     cdef int64_t progress_ns(self, Py_ssize_t unit, int64_t now_ns) noexcept:
-        """The work done. It stands still while a unit pays the cost of resuming."""
+        """Return how much work a unit has done. This does not grow while the unit pays the cost of resuming after a suspension."""
         return max(self.saved_ns_P[unit], self.work_ns_J[self.job_P[unit]] - self.remaining_ns(unit, now_ns))
 
     cdef bint save_progress(self, Py_ssize_t unit, int64_t now_ns, int64_t cost_ns) noexcept:
-        """Prepare a running unit for its suspension. Returns whether it has made progress since its last one."""
+        """Save the progress of a running unit that is about to be suspended. Return whether it grew since the last suspension."""
         cdef int64_t before_ns = self.saved_ns_P[unit]
         self.saved_ns_P[unit] = self.progress_ns(unit, now_ns)
         self.left_ns_P[unit] = self.remaining_ns(unit, now_ns) + cost_ns
         return self.saved_ns_P[unit] > before_ns
 
-    # ---- columns for a rank function -----------------------------------------------------------------------------------------
+    # ---- inputs for the function that ranks jobs -----------------------------------------------------------------------------
 
     def remaining(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
-        """The seconds that each job still has to run; infinite if it never ends."""
+        """Return the seconds that each job still has to run; infinite if it never ends."""
         return mean_seconds(self, jobs_Q, now_ns, False)
 
     def elapsed(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
-        """The seconds of work that each job has done, also before a warm start."""
+        """Return the seconds of work that each job has done, including work from before the replay began."""
         return mean_seconds(self, jobs_Q, now_ns, True)
 
     def running(self, const int64_t[::1] jobs_Q not None):
-        """Whether the scheduler has Pods of each job."""
+        """Return, for each job, whether any of its units is submitted or running."""
         return np.asarray(self.active_J).take(jobs_Q) > 0
 
 
@@ -112,16 +113,19 @@ cdef inline bint is_active(int state) noexcept:
 
 
 cdef mean_seconds(Jobs jobs, const int64_t[::1] jobs_Q, int64_t now_ns, bint is_progress):
-    """The progress or the remaining time of each job, as the mean of its units."""
+    """Return the progress (if ``is_progress``) or the remaining time of each job in seconds, averaged over its units."""
     seconds_Q = np.empty(jobs_Q.shape[0])
     cdef double[::1] out_Q = seconds_Q
-    cdef Py_ssize_t place, job, unit, count
+    cdef Py_ssize_t position, job, unit, count
     cdef double total_ns
-    for place in range(jobs_Q.shape[0]):
-        job = jobs_Q[place]
+    for position in range(jobs_Q.shape[0]):
+        job = jobs_Q[position]
         count = 1 if jobs.gang_J[job] else jobs.size_J[job]
         total_ns = 0
         for unit in range(jobs.first_pod_J[job], jobs.first_pod_J[job] + count):
-            total_ns += jobs.done_ns_J[job] + jobs.progress_ns(unit, now_ns) if is_progress else jobs.remaining_ns(unit, now_ns)
-        out_Q[place] = total_ns / count / 1e9 if is_progress or jobs.work_ns_J[job] != ENDLESS else INFINITY
+            if is_progress:
+                total_ns += jobs.done_ns_J[job] + jobs.progress_ns(unit, now_ns)
+            else:
+                total_ns += jobs.remaining_ns(unit, now_ns)
+        out_Q[position] = total_ns / count / 1e9 if is_progress or jobs.work_ns_J[job] != ENDLESS else INFINITY
     return seconds_Q

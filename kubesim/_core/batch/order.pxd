@@ -1,3 +1,5 @@
+# Declarations for order.pyx, which yields the jobs of a batch queue in order and skips those that certainly cannot start.
+# Dimension key: J jobs, O quota owners, X columns of a job's size, R resources, F points of a Pareto front.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
@@ -5,36 +7,36 @@ from kubesim._core.batch.quota cimport Quota
 
 
 @cython.final
-cdef class Front:
-    cdef int64_t[:, ::1] level_FR      # the levels that no other is above in every resource
+cdef class ParetoFront:
+    cdef int64_t[:, ::1] points_FR     # the nodes' vectors of free resources that no other vector dominates
     cdef Py_ssize_t count, width
-    cdef int64_t[::1] total_R          # of all levels
-    cdef const int64_t[::1] largest_R  # request of any job; a node with more is no better
+    cdef int64_t[::1] total_R          # the sum over all nodes
+    cdef const int64_t[::1] largest_R  # the largest request of any job; free amounts are capped at it
 
     cdef void clear(self) noexcept
-    cdef void add(self, const int64_t *level) noexcept
-    cdef bint holds(self, const int64_t *size, bint has_totals) noexcept
+    cdef void add(self, const int64_t *free_R) noexcept
+    cdef bint fits(self, const int64_t *size, bint has_totals) noexcept
 
 
 @cython.final
 cdef class Sieve:
-    cdef const int64_t[:, ::1] size_JX  # the estimate, the requests of the smallest Pod, and optionally those of a whole unit
-    cdef Py_ssize_t size_width, width   # a profile is a row of ``size_JX``, and then the job's demand for quota
-    cdef Quota quota                    # or None
-    cdef bint checks_room, checks_quota, may_borrow
-    cdef Front present, lasting         # what is free now, and what stays free beyond ``short_ns``
-    cdef int64_t short_ns
-    cdef int64_t[::1] closed_O          # ``round`` for an owner none of whose jobs passes
-    cdef int64_t round
+    cdef const int64_t[:, ::1] size_JX      # estimated run time, the smallest Pod's requests, and optionally the sum for a whole gang
+    cdef Py_ssize_t size_width, width       # the lengths of a row of ``size_JX`` and of a profile, which appends the job's quota demand
+    cdef Quota quota                        # None without quotas
+    cdef bint checks_resources, checks_quota, may_borrow
+    cdef ParetoFront free_now, free_beyond  # what is free now, and what remains free for longer than ``until_reservation_ns``
+    cdef int64_t until_reservation_ns       # the time until the first reservation begins
+    cdef int64_t[::1] skipped_O             # equals ``generation`` for an owner whose jobs are all skipped
+    cdef int64_t generation                 # incremented to clear ``skipped_O`` in O(1)
 
-    cdef void open(self, bint checks_quota, bint may_borrow) noexcept
-    cdef void describe(self, Py_ssize_t job, int64_t *profile) noexcept
+    cdef void reset(self, bint checks_quota, bint may_borrow) noexcept
+    cdef void write_profile(self, Py_ssize_t job, int64_t *profile) noexcept
     cdef bint passes(self, const int64_t *profile, Py_ssize_t owner) noexcept
 
 
 cdef class Order:
-    cdef Sieve sieve
-    cdef uint8_t[::1] is_member_J
+    cdef Sieve job_filter
+    cdef uint8_t[::1] is_member_J  # whether the job is in the order
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1
     cdef int begin(self, int64_t now_ns) except -1

@@ -1,6 +1,10 @@
-"""The jobs of a batch queue in their order. A decision takes them one by one, and leaves out those that a ``Sieve`` rules out.
+"""Yield the jobs of a batch queue in priority order, skipping those that certainly cannot start.
 
-Dimension key: J jobs, Q members, O owners, X columns of a job's size, R resources, F levels of a front, T nodes of a tree.
+``Index`` implements an order that is fixed in advance, and ``Ranking`` one that is recomputed for each *decision* (pass over
+the queue). Both use a ``Sieve``, a cheap test of a job's *profile*: a vector of its estimated run time, its requests and its demand
+for quota. A *member* is a job that is currently in the order.
+
+Dimension key: J jobs, Q members, O quota owners, X columns of a job's size, R resources, F points of a Pareto front, T nodes of a tree.
 """
 
 cimport cython
@@ -14,18 +18,18 @@ from kubesim._core.batch.quota cimport Quota
 import numpy as np
 
 cdef enum:
-    MOVES_PER_ITEM = 32
-    FRONT_MAX = 32  # further levels are merged into the last, which only makes the bound looser
+    MOVES_PER_ITEM = 32  # insertion sort gives up after this many moves per item
+    FRONT_MAX = 32       # further points of a Pareto front are merged into the last, which only makes the bound looser
 
 
 @cython.final
-cdef class Front:
-    """The Pareto front of the nodes' free amounts: a Pod fits some node only if it fits one of these few levels."""
+cdef class ParetoFront:
+    """The Pareto front of the nodes' free resources. A Pod can fit on a node only if it fits within one of these few points."""
 
     def __init__(self, largest_R):
         self.largest_R = largest_R
         self.width = len(largest_R)
-        self.level_FR = np.zeros((FRONT_MAX + 1, self.width), np.int64)
+        self.points_FR = np.zeros((FRONT_MAX + 1, self.width), np.int64)
         self.total_R = np.zeros(self.width, np.int64)
 
     cdef void clear(self) noexcept:
@@ -34,36 +38,46 @@ cdef class Front:
         for column in range(self.width):
             self.total_R[column] = 0
 
-    cdef void add(self, const int64_t *level) noexcept:
-        cdef int64_t *new = &self.level_FR[FRONT_MAX, 0]
-        cdef Py_ssize_t column, place, kept = 0
+    cdef void add(self, const int64_t *free_R) noexcept:
+        """Add the free resources of one node, and drop the points that it dominates."""
+        cdef int64_t *new = &self.points_FR[FRONT_MAX, 0]  # the extra last row is scratch space
+        cdef Py_ssize_t column, position, kept = 0
         for column in range(self.width):
-            new[column] = min(max(level[column], 0), self.largest_R[column])
-            self.total_R[column] += min(max(level[column], 0), INT64_MAX - self.total_R[column])
-        if self.holds(new, False):
+            new[column] = min(max(free_R[column], 0), self.largest_R[column])
+            self.total_R[column] += min(max(free_R[column], 0), INT64_MAX - self.total_R[column])
+        if self.fits(new, False):
             return
-        for place in range(self.count):
-            if not is_within(&self.level_FR[place, 0], new, self.width):
-                memmove(&self.level_FR[kept, 0], &self.level_FR[place, 0], self.width * sizeof(int64_t))
+        for position in range(self.count):
+            if not is_within(&self.points_FR[position, 0], new, self.width):
+                memmove(&self.points_FR[kept, 0], &self.points_FR[position, 0], self.width * sizeof(int64_t))
                 kept += 1
         self.count = min(kept + 1, <Py_ssize_t> FRONT_MAX)
         for column in range(self.width):
-            self.level_FR[self.count - 1, column] = new[column] if kept < FRONT_MAX else max(new[column], self.level_FR[kept - 1, column])
+            if kept < FRONT_MAX:
+                self.points_FR[self.count - 1, column] = new[column]
+            else:
+                self.points_FR[self.count - 1, column] = max(new[column], self.points_FR[kept - 1, column])
 
-    cdef bint holds(self, const int64_t *size, bint has_totals) noexcept:
-        """Whether some level holds a Pod, and all together the totals that follow its requests."""
-        cdef Py_ssize_t place
+    cdef bint fits(self, const int64_t *size, bint has_totals) noexcept:
+        """Return whether the Pod requests at the start of ``size`` fit within some point of the front.
+
+        With ``has_totals``, they are followed by the summed requests of several Pods, which must fit within the sum over all nodes.
+        """
+        cdef Py_ssize_t position
         if has_totals and not is_within(size + self.width, &self.total_R[0], self.width):
             return False
-        for place in range(self.count):
-            if is_within(size, &self.level_FR[place, 0], self.width):
+        for position in range(self.count):
+            if is_within(size, &self.points_FR[position, 0], self.width):
                 return True
         return False
 
 
 @cython.final
 cdef class Sieve:
-    """Bounds that a job must meet to start. A profile passes if a larger one does, so it can also be the minimum of many jobs."""
+    """Necessary conditions for a job to start: enough free resources and enough quota.
+
+    If a profile passes, so does every smaller one. Testing the elementwise minimum of many profiles can therefore rule out all of them.
+    """
 
     def __init__(self, size_JX, Py_ssize_t resource_count, Quota quota):
         self.size_JX = size_JX
@@ -71,18 +85,19 @@ cdef class Sieve:
         self.size_width = size_JX.shape[1]
         self.width = self.size_width + (0 if quota is None else quota.width)
         largest_R = size_JX[:, 1 : 1 + resource_count].max(axis=0)
-        self.present, self.lasting = Front(largest_R), Front(largest_R)
-        self.closed_O = np.zeros(0 if quota is None else quota.left_OK.shape[0], np.int64)
-        self.round = 1
+        self.free_now, self.free_beyond = ParetoFront(largest_R), ParetoFront(largest_R)
+        self.skipped_O = np.zeros(0 if quota is None else quota.left_OK.shape[0], np.int64)
+        self.generation = 1
 
-    cdef void open(self, bint checks_quota, bint may_borrow) noexcept:
-        """Forget the bounds on room, and the closed owners."""
-        self.round += 1
-        self.checks_room = False
+    cdef void reset(self, bint checks_quota, bint may_borrow) noexcept:
+        """Start a new pass: stop checking free resources, and stop skipping the owners in ``skipped_O``."""
+        self.generation += 1
+        self.checks_resources = False
         self.checks_quota = checks_quota and self.quota is not None
         self.may_borrow = may_borrow
 
-    cdef void describe(self, Py_ssize_t job, int64_t *profile) noexcept:
+    cdef void write_profile(self, Py_ssize_t job, int64_t *profile) noexcept:
+        """Write a job's profile to ``profile``. A job that is already charged has no demand for quota."""
         cdef Py_ssize_t column
         for column in range(self.size_width):
             profile[column] = self.size_JX[job, column]
@@ -90,17 +105,17 @@ cdef class Sieve:
             profile[self.size_width + column] = 0 if self.quota.is_charged(job) else self.quota.demand_JK[job, column]
 
     cdef bint passes(self, const int64_t *profile, Py_ssize_t owner) noexcept:
-        """``owner`` is -1 for jobs of several owners, and without quotas."""
-        if owner >= 0 and self.closed_O[owner] == self.round:
+        """Return whether a job with this profile may be able to start. ``owner`` is -1 for several owners, or without quotas."""
+        if owner >= 0 and self.skipped_O[owner] == self.generation:
             return False
         if self.checks_quota and not self.quota.covers(profile + self.size_width, owner, self.may_borrow):
             return False
-        if not self.checks_room:
+        if not self.checks_resources:
             return True
-        cdef bint has_totals = self.size_width > 1 + self.present.width
-        if profile[0] <= self.short_ns:
-            return self.present.holds(profile + 1, has_totals)
-        return self.lasting.holds(profile + 1, has_totals)
+        cdef bint has_totals = self.size_width > 1 + self.free_now.width
+        if profile[0] <= self.until_reservation_ns:  # the job is expected to end before the first reservation begins
+            return self.free_now.fits(profile + 1, has_totals)
+        return self.free_beyond.fits(profile + 1, has_totals)
 
 
 cdef inline bint is_within(const int64_t *values, const int64_t *bounds, Py_ssize_t width) noexcept:
@@ -112,7 +127,7 @@ cdef inline bint is_within(const int64_t *values, const int64_t *bounds, Py_ssiz
 
 
 cdef class Order:
-    """The interface of ``Index`` and ``Ranking``. Between two calls of ``rewind``, the sieve may only become stricter."""
+    """The interface of ``Index`` and ``Ranking``. Between two calls of ``rewind``, the filter may only become stricter."""
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         """Add or remove a job, or note that its profile has changed."""
@@ -127,15 +142,15 @@ cdef class Order:
         raise NotImplementedError
 
     cdef Py_ssize_t peek(self) except -2:
-        """The first job that passes the sieve and was not taken, or -1."""
+        """Return the first job that passes the filter and was not taken, or -1."""
         raise NotImplementedError
 
     cdef bint has_any(self) except -1:
-        """Whether ``peek`` would find a job. The sieve may become looser afterwards."""
+        """Return whether ``peek`` would find a job. Unlike after ``peek``, the filter may become less strict afterwards."""
         return self.peek() >= 0
 
     cdef Py_ssize_t take(self) except -2:
-        """Like ``peek``, and the job is not returned again. It stays a member."""
+        """Like ``peek``, but the job is not returned again until ``rewind``. It remains a member."""
         raise NotImplementedError
 
 
@@ -143,16 +158,16 @@ cdef class Order:
 cdef class Index(Order):
     """An order that is known in advance: a binary tree in which each node has the minimum rank and profile of the members below it.
 
-    A search descends only where the minimum passes the sieve and may beat the best job so far, so it does not visit a long queue.
+    A search descends only where the minimum passes the filter and may beat the best job so far, so it skips most of a long queue.
 
     Args:
-        sieve: The bounds.
-        rank_J: Each job's place in the order.
+        job_filter: Rules out jobs that cannot start.
+        rank_J: Each job's position in the order.
         leaves_J: The jobs, sorted by owner if there are quotas. The search is fastest if neighbours have similar profiles.
     """
 
-    cdef int64_t[:, ::1] least_TX  # the rank, INT64_MAX without members, and then the profile; the children of i are 2i and 2i + 1
-    cdef const int32_t[::1] owner_T
+    cdef int64_t[:, ::1] minimum_TX  # the minimum rank (INT64_MAX without members), then the minimum profile; i has children 2i, 2i + 1
+    cdef const int32_t[::1] owner_T  # the owner of all jobs below a tree node, or -1 if they have several
     cdef const int64_t[::1] rank_J, node_J, leaves_J
     cdef Py_ssize_t first_leaf
     cdef uint8_t[::1] is_taken_J
@@ -160,18 +175,18 @@ cdef class Index(Order):
     cdef Py_ssize_t taken_count, best_node
     cdef int64_t best_rank
 
-    def __init__(self, Sieve sieve not None, rank_J, leaves_J):
+    def __init__(self, Sieve job_filter not None, rank_J, leaves_J):
         count = len(rank_J)
-        self.sieve = sieve
+        self.job_filter = job_filter
         self.rank_J, self.leaves_J = rank_J, leaves_J
         self.first_leaf = 1 << (count - 1).bit_length()
         self.node_J = self.first_leaf + np.argsort(leaves_J)
-        self.least_TX = np.full((2 * self.first_leaf, 1 + sieve.width), INT64_MAX)
+        self.minimum_TX = np.full((2 * self.first_leaf, 1 + job_filter.width), INT64_MAX)
         self.is_member_J, self.is_taken_J = np.zeros((2, count), np.uint8)
         self.taken = np.empty(count, np.int64)
         owner_T = np.full(2 * self.first_leaf, -1, np.int32)
-        if sieve.quota is not None:
-            owner_T[self.node_J] = sieve.quota.owner_J
+        if job_filter.quota is not None:
+            owner_T[self.node_J] = job_filter.quota.owner_J
             for start in self.first_leaf >> np.arange(1, self.first_leaf.bit_length()):
                 left, right = owner_T[2 * start : 4 * start].reshape(-1, 2).T
                 owner_T[start : 2 * start] = np.where(left == right, left, -1)
@@ -208,38 +223,42 @@ cdef class Index(Order):
         return job
 
     cdef void search(self, Py_ssize_t node) noexcept:
-        cdef const int64_t *least = &self.least_TX[node, 0]
-        if least[0] >= self.best_rank or not self.sieve.passes(least + 1, self.owner_T[node]):
+        """Find the lowest rank below a tree node that passes the filter, and store it in ``best_rank`` and ``best_node``."""
+        cdef const int64_t *minimum = &self.minimum_TX[node, 0]
+        if minimum[0] >= self.best_rank or not self.job_filter.passes(minimum + 1, self.owner_T[node]):
             return
         if node >= self.first_leaf:
-            self.best_rank, self.best_node = least[0], node
+            self.best_rank, self.best_node = minimum[0], node
             return
-        cdef Py_ssize_t first = 2 * node + (self.least_TX[2 * node, 0] != least[0])
+        cdef Py_ssize_t first = 2 * node + (self.minimum_TX[2 * node, 0] != minimum[0])  # the child with the lower rank
         self.search(first)
-        self.search(first ^ 1)
+        self.search(first ^ 1)  # the other child
 
     cdef void set_leaf(self, Py_ssize_t job, bint is_shown) noexcept:
-        cdef Py_ssize_t column, node = self.node_J[job], width = self.least_TX.shape[1]
-        cdef int64_t least
+        """Show a job to searches or hide it, and update the minima of its ancestors."""
+        cdef Py_ssize_t column, node = self.node_J[job], width = self.minimum_TX.shape[1]
+        cdef int64_t minimum
         cdef bint has_changed = True
         if is_shown:
-            self.least_TX[node, 0] = self.rank_J[job]
-            self.sieve.describe(job, &self.least_TX[node, 0] + 1)
+            self.minimum_TX[node, 0] = self.rank_J[job]
+            self.job_filter.write_profile(job, &self.minimum_TX[node, 0] + 1)
         else:
             for column in range(width):
-                self.least_TX[node, column] = INT64_MAX
+                self.minimum_TX[node, column] = INT64_MAX
         while node > 1 and has_changed:
             node //= 2
             has_changed = False
             for column in range(width):
-                least = min(self.least_TX[2 * node, column], self.least_TX[2 * node + 1, column])
-                has_changed |= least != self.least_TX[node, column]
-                self.least_TX[node, column] = least
+                minimum = min(self.minimum_TX[2 * node, column], self.minimum_TX[2 * node + 1, column])
+                has_changed |= minimum != self.minimum_TX[node, column]
+                self.minimum_TX[node, column] = minimum
 
 
 @cython.final
 cdef class Ranking(Order):
-    """An order that is computed at each decision. ``keys(jobs, now_ns)`` gets the members by arrival, and returns floats, no NaN.
+    """An order that is recomputed for each decision.
+
+    ``keys(jobs, now_ns)`` receives the members in order of arrival, and returns a float sort key for each, which must not be NaN.
 
     The sort starts from the order of the last decision, which is usually almost right.
     """
@@ -249,33 +268,33 @@ cdef class Ranking(Order):
     cdef Py_ssize_t member_count
     cdef int64_t[:, ::1] ranked_Q2  # rows are ``Item``s of a key and a job, sorted
     cdef Py_ssize_t ranked_count
-    cdef Py_ssize_t cursor          # the jobs before it were taken, or have failed the sieve
+    cdef Py_ssize_t cursor          # the jobs before this index were taken, or have failed the filter
     cdef int64_t[::1] key_J
     cdef uint8_t[::1] is_ranked_J
     cdef int64_t[::1] profile
 
-    def __init__(self, Sieve sieve not None, keys):
-        count = sieve.size_JX.shape[0]
-        self.sieve = sieve
+    def __init__(self, Sieve job_filter not None, keys):
+        count = job_filter.size_JX.shape[0]
+        self.job_filter = job_filter
         self.keys = keys
         self.is_member_J, self.is_ranked_J = np.zeros((2, count), np.uint8)
         self.members = self.members_array = np.empty(count + 1, np.int64)
         self.ranked_Q2 = np.empty((count + 1, 2), np.int64)
         self.key_J = np.empty(count, np.int64)
-        self.profile = np.zeros(sieve.width + 1, np.int64)
+        self.profile = np.zeros(job_filter.width + 1, np.int64)
 
     cdef int update(self, Py_ssize_t job, bint is_member) except -1:
         if is_member == self.is_member_J[job]:
             return 0
-        cdef int64_t *place = &self.members[0] + self.member_count
-        cdef int64_t *end = place
-        while place != &self.members[0] and (place - 1)[0] >= job:
-            place -= 1
+        cdef int64_t *position = &self.members[0] + self.member_count
+        cdef int64_t *end = position
+        while position != &self.members[0] and (position - 1)[0] >= job:
+            position -= 1
         if is_member:
-            memmove(place + 1, place, (end - place) * sizeof(int64_t))
-            place[0] = job
+            memmove(position + 1, position, (end - position) * sizeof(int64_t))
+            position[0] = job
         else:
-            memmove(place, place + 1, (end - place - 1) * sizeof(int64_t))
+            memmove(position, position + 1, (end - position - 1) * sizeof(int64_t))
         self.is_member_J[job] = is_member
         self.member_count += 1 if is_member else -1
         return 0
@@ -283,16 +302,16 @@ cdef class Ranking(Order):
     cdef int begin(self, int64_t now_ns) except -1:
         cdef const double[::1] key_Q = self.keys(self.members_array[: self.member_count].copy(), now_ns)
         cdef Item *ranked = <Item *> &self.ranked_Q2[0, 0]
-        cdef Py_ssize_t place, job, count = 0
-        for place in range(self.member_count):
-            self.key_J[self.members[place]] = sortable(key_Q[place])
-        for place in range(self.ranked_count):
-            job = ranked[place].value
+        cdef Py_ssize_t position, job, count = 0
+        for position in range(self.member_count):
+            self.key_J[self.members[position]] = sortable(key_Q[position])
+        for position in range(self.ranked_count):
+            job = ranked[position].value
             self.is_ranked_J[job] = self.is_member_J[job]
             ranked[count] = Item(self.key_J[job], job)
             count += self.is_member_J[job]
-        for place in range(self.member_count):
-            job = self.members[place]
+        for position in range(self.member_count):
+            job = self.members[position]
             if not self.is_ranked_J[job]:
                 self.is_ranked_J[job] = True
                 ranked[count] = Item(self.key_J[job], job)
@@ -318,41 +337,41 @@ cdef class Ranking(Order):
         return job
 
     cdef Py_ssize_t next_passing(self) noexcept:
-        cdef Py_ssize_t place, job
-        cdef bint is_open = not self.sieve.checks_room and self.sieve.quota is None
-        for place in range(self.cursor, self.ranked_count):
-            job = self.ranked_Q2[place, 1]
-            if self.is_member_J[job] and (is_open or self.passes(job)):
-                return place
+        cdef Py_ssize_t position, job
+        cdef bint passes_all = not self.job_filter.checks_resources and self.job_filter.quota is None
+        for position in range(self.cursor, self.ranked_count):
+            job = self.ranked_Q2[position, 1]
+            if self.is_member_J[job] and (passes_all or self.passes(job)):
+                return position
         return self.ranked_count
 
     cdef bint passes(self, Py_ssize_t job) noexcept:
-        self.sieve.describe(job, &self.profile[0])
-        return self.sieve.passes(&self.profile[0], -1 if self.sieve.quota is None else self.sieve.quota.owner_J[job])
+        self.job_filter.write_profile(job, &self.profile[0])
+        return self.job_filter.passes(&self.profile[0], -1 if self.job_filter.quota is None else self.job_filter.quota.owner_J[job])
 
 
 cdef void sort(Item *items, Py_ssize_t count) noexcept:
     """Insertion sort, until it has moved so many items that a general sort is faster."""
-    cdef Py_ssize_t place, target, moves_left = MOVES_PER_ITEM * count
+    cdef Py_ssize_t position, target, moves_left = MOVES_PER_ITEM * count
     cdef Item item
-    for place in range(1, count):
-        item, target = items[place], place
+    for position in range(1, count):
+        item, target = items[position], position
         while target and precedes(item, items[target - 1]):
             items[target] = items[target - 1]
             target -= 1
         items[target] = item
-        moves_left -= place - target
+        moves_left -= position - target
         if moves_left < 0:
-            qsort(items, count, sizeof(Item), compared)
+            qsort(items, count, sizeof(Item), compare_items)
             return
 
 
-cdef int compared(const void *first, const void *second) noexcept nogil:
+cdef int compare_items(const void *first, const void *second) noexcept nogil:
     return -1 if precedes((<const Item *> first)[0], (<const Item *> second)[0]) else 1
 
 
 cdef inline int64_t sortable(double key) noexcept:
-    """An integer that sorts as the float does."""
+    """Return an integer that sorts in the same order as the float ``key``."""
     cdef int64_t bits
     memcpy(&bits, &key, sizeof(double))
     return bits if bits >= 0 else -(bits & INT64_MAX)

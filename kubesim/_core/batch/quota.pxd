@@ -1,3 +1,5 @@
+# Declarations for quota.pyx. The cohort is the set of all owners, who may borrow each other's unused quota, as in Kueue.
+# Dimension key: J jobs, O owners, K limited resources.
 cimport cython
 from libc.stdint cimport int64_t
 
@@ -5,13 +7,13 @@ from libc.stdint cimport int64_t
 @cython.final
 cdef class Quota:
     cdef const int64_t[::1] owner_J
-    cdef const int64_t[:, ::1] demand_JK   # 0 where the owner has no limit
-    cdef const int64_t[:, ::1] nominal_OK
-    cdef const int64_t[::1] total_K        # of the cohort
-    cdef int64_t[:, ::1] left_OK           # negative while an owner borrows
-    cdef int64_t[::1] idle_K               # of the cohort
-    cdef int64_t[::1] charged_J            # ``round`` for a job that counts against its quota
-    cdef int64_t round
+    cdef const int64_t[:, ::1] demand_JK   # the summed requests of a job's Pods; 0 where its owner has no limit
+    cdef const int64_t[:, ::1] nominal_OK  # each owner's quota
+    cdef const int64_t[::1] total_K        # the quota of the whole cohort
+    cdef int64_t[:, ::1] left_OK           # each owner's unused quota; negative while the owner borrows
+    cdef int64_t[::1] idle_K               # the unused quota of the whole cohort
+    cdef int64_t[::1] charged_J            # equals ``generation`` for a job that counts against its quota
+    cdef int64_t generation                # incremented to clear ``charged_J`` in O(1)
     cdef Py_ssize_t width
     cdef readonly bint borrowing
 

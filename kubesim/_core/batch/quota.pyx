@@ -1,4 +1,6 @@
-"""What each owner has left of its quota. All owners form one cohort, whose idle quota can be borrowed.
+"""Track how much of its resource quota each job owner has left, for the batch queue of a replay.
+
+All owners form one *cohort*, as in Kueue: with ``borrowing``, an owner may exceed its quota by using what the others leave unused.
 
 Dimension key: J jobs, O owners, K limited resources.
 """
@@ -11,7 +13,7 @@ import numpy as np
 
 @cython.final
 cdef class Quota:
-    """A job is charged with the requests of all its Pods. All arrays are contiguous int64."""
+    """The quotas of all owners. A job is *charged* while the requests of all its Pods count against them. Arrays are contiguous int64."""
 
     def __init__(self, owner_J, demand_JK, nominal_OK, total_K, bint borrowing):
         self.owner_J = owner_J
@@ -23,10 +25,10 @@ cdef class Quota:
         self.left_OK = nominal_OK.copy()
         self.idle_K = total_K.copy()
         self.charged_J = np.zeros(len(owner_J), np.int64)
-        self.round = 1
+        self.generation = 1
 
     cdef bint covers(self, const int64_t *demand, Py_ssize_t owner, bint may_borrow) noexcept:
-        """Whether a demand fits now. With an owner of -1, only the cohort's quota is checked."""
+        """Return whether a demand fits in the unused quota. With an owner of -1, only the cohort's quota is checked."""
         cdef Py_ssize_t column
         for column in range(self.width):
             if demand[column] > self.idle_K[column]:
@@ -36,11 +38,11 @@ cdef class Quota:
         return True
 
     cpdef bint admits(self, Py_ssize_t job, bint may_borrow) noexcept:
-        """Whether a job is charged already, or can be."""
+        """Return whether a job is charged already, or fits in the unused quota."""
         return self.is_charged(job) or self.covers(&self.demand_JK[job, 0], self.owner_J[job], may_borrow)
 
     cdef bint is_possible(self, Py_ssize_t job) noexcept:
-        """Whether a job is admitted when no other is charged."""
+        """Return whether a job would be admitted if no other job were charged."""
         cdef Py_ssize_t column
         for column in range(self.width):
             if self.demand_JK[job, column] > (self.total_K[column] if self.borrowing else self.nominal_OK[self.owner_J[job], column]):
@@ -48,18 +50,18 @@ cdef class Quota:
         return True
 
     cdef bint is_charged(self, Py_ssize_t job) noexcept:
-        return self.charged_J[job] == self.round
+        return self.charged_J[job] == self.generation
 
     cdef void set_charged(self, Py_ssize_t job, bint is_charged) noexcept:
         cdef int64_t sign = <int> is_charged - <int> self.is_charged(job)
         cdef Py_ssize_t column
-        self.charged_J[job] = self.round if is_charged else 0
+        self.charged_J[job] = self.generation if is_charged else 0
         for column in range(self.width):
             self.left_OK[self.owner_J[job], column] -= sign * self.demand_JK[job, column]
             self.idle_K[column] -= sign * self.demand_JK[job, column]
 
     cdef void reset(self) noexcept:
-        """Take back every charge."""
-        self.round += 1
+        """Remove the charges of all jobs."""
+        self.generation += 1
         self.left_OK[:, :] = self.nominal_OK
         self.idle_K[:] = self.total_K

@@ -8,5 +8,5 @@ from kubesim._core.batch.strategy import Strategy
 
 class Reshuffle(Strategy):
     def __init__(
-        self, room: Room, order: Order, trials: object, needs_trial_J: NDArray[np.uint8], blocking: bool, quota: Quota | None
+        self, resources: Room, order: Order, trials: object, needs_trial_J: NDArray[np.uint8], blocking: bool, quota: Quota | None
     ) -> None: ...

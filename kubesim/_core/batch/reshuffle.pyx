@@ -1,9 +1,11 @@
-"""One decision of a queue that suspends: running and waiting units share one order, and each gets room unless earlier ones need it.
+"""The strategy of a batch queue that suspends running jobs in favour of jobs that come earlier in its order.
 
-The whole decision is planned before anything is suspended. A running unit stays if the earlier units have left it its nodes. A waiting
-unit takes free room, and else that of the last running units. If the scheduler then does otherwise than planned, the rest is planned again.
+A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. Running and waiting units share one order, and the whole
+*decision* (pass over the queue) is planned before anything is suspended. A running unit keeps running if the earlier units leave enough
+on its nodes. A waiting unit takes free resources first, and then those of the running units at the end of the order. If the scheduler
+deviates from the plan, the rest of the decision is planned again.
 
-Dimension key: N nodes, C columns of a level, P Pods.
+Dimension key: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
 """
 
 cimport cython
@@ -12,7 +14,7 @@ from libc.stdint cimport int64_t, uint8_t
 from kubesim._core.batch.jobs cimport RUNNING, SUBMITTED, WAITING
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.quota cimport Quota
-from kubesim._core.batch.room cimport Need, Room
+from kubesim._core.batch.room cimport UnitRequest, Room
 from kubesim._core.batch.strategy cimport FINISHED, SUSPEND, TRIAL_ALWAYS, Strategy
 
 import numpy as np
@@ -20,22 +22,23 @@ import numpy as np
 
 @cython.final
 cdef class Reshuffle(Strategy):
-    """The order has the running jobs too. ``quota`` is charged anew in each plan, and may be None."""
+    """Plans starts and suspensions. ``order`` includes the running jobs. ``quota`` may be None; each plan charges it from scratch."""
 
     cdef Quota quota
     cdef int64_t[::1] ranked           # the units of this decision, in order
     cdef Py_ssize_t ranked_count
-    cdef int64_t[::1] decided_P        # ``room.round`` for a unit that the plan has dealt with
-    cdef int64_t[:, ::1] unclaimed_NC  # what the units that were dealt with have left
-    cdef int64_t[:, ::1] free_NC       # the same, less the other running units; negative where one of them will lose its room
-    cdef list starts                   # (unit, a row for each Pod), last first
+    cdef int64_t[::1] decided_P        # equals ``resources.generation`` for a unit that the current plan has handled
+    cdef int64_t[:, ::1] unclaimed_NC  # the nodes' capacity minus what the plan has assigned so far
+    cdef int64_t[:, ::1] free_NC       # the same, also minus the running units not handled yet; negative where one must be suspended
+    cdef list starts                   # the planned starts as (unit, a row for each Pod), in reverse order
     cdef set refused                   # units that the scheduler has refused in this decision
-    cdef bint needs_plan, has_started
+    cdef bint needs_plan
+    cdef bint has_started              # whether a unit of the current plan has started
 
-    def __init__(self, Room room, Order order, trials, needs_trial_J, bint blocking, Quota quota):
-        Strategy.__init__(self, room, order, trials, needs_trial_J, blocking)
+    def __init__(self, Room resources, Order order, trials, needs_trial_J, bint blocking, Quota quota):
+        Strategy.__init__(self, resources, order, trials, needs_trial_J, blocking)
         self.quota = quota
-        self.ranked, self.decided_P = np.zeros((2, room.row_P.shape[0]), np.int64)
+        self.ranked, self.decided_P = np.zeros((2, resources.row_P.shape[0]), np.int64)
         self.unclaimed_NC = self.free_NC = np.zeros((0, 0), np.int64)
         self.starts = []
         self.refused = set()
@@ -72,140 +75,143 @@ cdef class Reshuffle(Strategy):
             self.needs_plan = True
 
     cdef int set_limits(self, list rows) except -1:
-        """The scheduler chooses the nodes, unless the plan has suspended others to make room on certain ones."""
+        """Confine the next unit to its planned rows if the plan suspended units. Otherwise the scheduler chooses the nodes."""
         cdef Py_ssize_t row
-        self.is_limited = len(self.victims) > 0 and self.room.row_count > 1
+        self.is_limited = len(self.victims) > 0 and self.resources.row_count > 1
         if self.is_limited:
-            self.room.limits[:] = 0
+            self.resources.limits[:] = 0
             for row in rows:
-                self.room.limits[row] += 1
+                self.resources.limits[row] += 1
         return 0
 
     # ---- the plan ------------------------------------------------------------------------------------------------------------
 
     cdef int plan(self) except -1:
-        cdef Py_ssize_t place, unit
+        """Fill ``starts`` and ``victims``. Jobs within their owner's quota are planned before jobs that borrow."""
+        cdef Py_ssize_t position, unit
         self.reset()
-        self.deal(False)
+        self.plan_pass(False)
         if self.quota is not None and self.quota.borrowing:
-            self.deal(True)
-        for place in range(self.ranked_count if self.quota is not None else 0):
-            unit = self.ranked[place]
-            if self.is_open(unit) and self.jobs.state_P[unit] == RUNNING:  # earlier jobs have taken its quota
-                self.victims.append(unit)
+            self.plan_pass(True)
+        if self.quota is not None:
+            for position in range(self.ranked_count):
+                unit = self.ranked[position]
+                if self.is_undecided(unit) and self.jobs.state_P[unit] == RUNNING:  # earlier jobs have taken its quota
+                    self.victims.append(unit)
         self.starts.reverse()
         return 0
 
     cdef int reset(self) except -1:
-        cdef Room room = self.room
-        if self.free_NC.shape[0] != room.row_count or self.free_NC.shape[1] != room.width:
-            self.unclaimed_NC, self.free_NC = np.empty((2, room.row_count, room.width), np.int64)
-        self.unclaimed_NC[:, :] = room.size_NC
-        self.free_NC[:, :] = room.free_NC
-        room.round += 1
+        cdef Room resources = self.resources
+        if self.free_NC.shape[0] != resources.row_count or self.free_NC.shape[1] != resources.width:
+            self.unclaimed_NC, self.free_NC = np.empty((2, resources.row_count, resources.width), np.int64)
+        self.unclaimed_NC[:, :] = resources.size_NC
+        self.free_NC[:, :] = resources.free_NC
+        resources.generation += 1
         if self.quota is not None:
             self.quota.reset()
         self.victims.clear()
         self.starts.clear()
-        self.first_held = -1
+        self.first_blocked = -1
         self.needs_plan = self.has_started = False
         return 0
 
-    cdef bint is_open(self, Py_ssize_t unit) noexcept:
+    cdef bint is_undecided(self, Py_ssize_t unit) noexcept:
         cdef int state = self.jobs.state_P[unit]
-        return self.decided_P[unit] != self.room.round and (state == WAITING or state == RUNNING or state == SUBMITTED)
+        return self.decided_P[unit] != self.resources.generation and (state == WAITING or state == RUNNING or state == SUBMITTED)
 
-    cdef int deal(self, bint may_borrow) except -1:
-        cdef Py_ssize_t place, unit, job
-        for place in range(self.ranked_count):
-            unit = self.ranked[place]
+    cdef int plan_pass(self, bint may_borrow) except -1:
+        """Go through the undecided units that their quota admits, and plan to keep, start or suspend each."""
+        cdef Py_ssize_t position, unit, job
+        for position in range(self.ranked_count):
+            unit = self.ranked[position]
             job = self.jobs.job_P[unit]
-            if not self.is_open(unit) or (self.quota is not None and not self.quota.admits(job, may_borrow)):
+            if not self.is_undecided(unit) or (self.quota is not None and not self.quota.admits(job, may_borrow)):
                 continue
-            self.decided_P[unit] = self.room.round
-            if (self.jobs.state_P[unit] == RUNNING and self.keep(unit)) or self.place(unit):
+            self.decided_P[unit] = self.resources.generation
+            if (self.jobs.state_P[unit] == RUNNING and self.keep_running(unit)) or self.plan_start(unit):
                 if self.quota is not None:
                     self.quota.set_charged(job, True)
-            elif self.first_held < 0:
-                self.first_held = unit
+            elif self.first_blocked < 0:
+                self.first_blocked = unit
         return 0
 
-    cdef bint keep(self, Py_ssize_t unit) except -1:
-        """Let a running unit claim its room, or else make it a victim."""
-        if self.move(unit, self.unclaimed_NC, -1):
+    cdef bint keep_running(self, Py_ssize_t unit) except -1:
+        """Let a running unit keep its resources and return True, or make it a victim if earlier units have claimed them."""
+        if self.add_usage(unit, self.unclaimed_NC, -1):
             return True
-        self.move(unit, self.unclaimed_NC, 1)
-        self.move(unit, self.free_NC, 1)
+        self.add_usage(unit, self.unclaimed_NC, 1)
+        self.add_usage(unit, self.free_NC, 1)
         self.victims.append(unit)
         return False
 
-    cdef bint move(self, Py_ssize_t unit, int64_t[:, ::1] level_NC, int sign) except -1:
-        """Add a running unit to some levels, or subtract it. Returns whether all that it uses is still 0 or more."""
+    cdef bint add_usage(self, Py_ssize_t unit, int64_t[:, ::1] amounts_NC, int sign) except -1:
+        """Add a running unit's usage to ``amounts_NC``, or subtract it. Return whether none of the affected amounts is negative."""
         cdef Py_ssize_t pod, column
         cdef const int64_t *used
-        cdef int64_t *level
+        cdef int64_t *free_C
         cdef bint is_enough = True
         for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
-            if self.room.row_P[pod] >= 0:
-                used, level = self.room.footprint(pod), &level_NC[self.room.row_P[pod], 0]
-                for column in range(self.room.width):
-                    level[column] += sign * used[column]
-                    is_enough &= level[column] >= 0 or not used[column]
+            if self.resources.row_P[pod] >= 0:
+                used, free_C = self.resources.footprint(pod), &amounts_NC[self.resources.row_P[pod], 0]
+                for column in range(self.resources.width):
+                    free_C[column] += sign * used[column]
+                    is_enough &= free_C[column] >= 0 or not used[column]
         return is_enough
 
-    cdef bint place(self, Py_ssize_t unit) except -1:
-        """Plan the start of a unit that waits, or that has just lost its nodes."""
-        cdef Room room = self.room
+    cdef bint plan_start(self, Py_ssize_t unit) except -1:
+        """Plan the start of a unit that is waiting or has just lost its nodes. Return False if it cannot start."""
+        cdef Room resources = self.resources
         cdef Py_ssize_t job = self.jobs.job_P[unit]
         cdef const uint8_t[::1] allowed_N
-        if self.jobs.state_P[unit] == SUBMITTED or (self.blocking and self.first_held >= 0) or room.was_refused(job):
+        if self.jobs.state_P[unit] == SUBMITTED or (self.blocking and self.first_blocked >= 0) or resources.was_refused(job):
             return False
-        cdef Need need = room.ample(unit)
-        if room.count(self.unclaimed_NC, &need) < need.count:
-            room.refuse(job, 0)
+        cdef UnitRequest request = resources.upper_request(unit)
+        if resources.count(self.unclaimed_NC, &request) < request.count:
+            resources.refuse(job, 0)
             return False
         if self.needs_trial_J[job] == TRIAL_ALWAYS:
-            allowed_N = self.trials.possible_rows(unit, room.row_count).view(np.uint8)
-            need.allowed_N = &allowed_N[0]
-        if unit in self.refused or room.count(self.unclaimed_NC, &need) < need.count:
+            allowed_N = self.trials.possible_rows(unit, resources.row_count).view(np.uint8)
+            request.allowed_N = &allowed_N[0]
+        if unit in self.refused or resources.count(self.unclaimed_NC, &request) < request.count:
             return False
-        displaced = self.displace(&need)
-        self.starts.append((unit, self.claim(&need)))
-        for other in displaced:  # each learns at its own turn whether it has to go
-            self.move(other, self.free_NC, -1)
+        displaced = self.displace(&request)
+        self.starts.append((unit, self.claim(&request)))
+        for other in displaced:  # ``keep_running`` decides later whether each of them must be suspended
+            self.add_usage(other, self.free_NC, -1)
         return True
 
-    cdef list displace(self, const Need *need):
-        """Free the room of the last running units until a need fits, and return them."""
-        cdef Py_ssize_t unit, place = self.ranked_count
+    cdef list displace(self, const UnitRequest *request):
+        """Add the resources of running units to ``free_NC``, the last unit first, until a request fits. Return those units."""
+        cdef Py_ssize_t unit, position = self.ranked_count
         cdef list displaced = []
-        cdef bint fits = self.room.count(self.free_NC, need) >= need.count
-        while not fits and place:
-            place -= 1
-            unit = self.ranked[place]
-            if self.is_open(unit) and self.jobs.state_P[unit] == RUNNING:
-                self.move(unit, self.free_NC, 1)
+        cdef bint fits = self.resources.count(self.free_NC, request) >= request.count
+        while not fits and position:
+            position -= 1
+            unit = self.ranked[position]
+            if self.is_undecided(unit) and self.jobs.state_P[unit] == RUNNING:
+                self.add_usage(unit, self.free_NC, 1)
                 displaced.append(unit)
-                fits = self.has_opened(unit, need) and self.room.count(self.free_NC, need) >= need.count
+                fits = self.fits_on_nodes_of(unit, request) and self.resources.count(self.free_NC, request) >= request.count
         return displaced
 
-    cdef bint has_opened(self, Py_ssize_t unit, const Need *need) noexcept:
-        """Whether a node of a displaced unit can take a Pod; if none can, counting all nodes again is futile."""
+    cdef bint fits_on_nodes_of(self, Py_ssize_t unit, const UnitRequest *request) noexcept:
+        """Return whether a requested Pod fits on a node of a displaced unit. If not, there is no need to recount all nodes."""
         cdef Py_ssize_t pod, row
         for pod in range(unit, unit + self.jobs.unit_size(self.jobs.job_P[unit])):
-            row = self.room.row_P[pod]
-            if row >= 0 and self.room.copies(&self.free_NC[row, 0], need):
+            row = self.resources.row_P[pod]
+            if row >= 0 and self.resources.copies(&self.free_NC[row, 0], request):
                 return True
         return False
 
-    cdef list claim(self, const Need *need):
-        """Take room for the Pods on the first nodes that have it. Returns the row of each."""
-        cdef Room room = self.room
+    cdef list claim(self, const UnitRequest *request):
+        """Assign the requested Pods to the first nodes on which they fit, and return the row of each Pod."""
+        cdef Room resources = self.resources
         cdef Py_ssize_t row
         cdef list rows = []
-        for row in range(room.row_count):
-            while len(rows) < need.count and need.allowed_N[row] and room.copies(&self.free_NC[row, 0], need):
-                room.take(&self.unclaimed_NC[row, 0], need, &self.free_NC[row, 0], False)
-                room.take(&self.free_NC[row, 0], need, &self.free_NC[row, 0], False)
+        for row in range(resources.row_count):
+            while len(rows) < request.count and request.allowed_N[row] and resources.copies(&self.free_NC[row, 0], request):
+                resources.take(&self.unclaimed_NC[row, 0], request, &self.free_NC[row, 0], False)
+                resources.take(&self.free_NC[row, 0], request, &self.free_NC[row, 0], False)
                 rows.append(row)
         return rows

@@ -1,31 +1,33 @@
+# Declarations for strategy.pyx, the interface that decides which jobs of a batch queue start.
+# A unit is what starts at once: a gang, or one Pod. A decision is one pass over the queue. Dimension key: J jobs.
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.order cimport Order
 from kubesim._core.batch.room cimport Room
 
-cdef enum:  # in place of a unit
+cdef enum:  # ``next_start`` returns these instead of a unit
     FINISHED = -1  # the decision is over
-    SUSPEND = -2   # suspend the ``victims``, and then ask again
+    SUSPEND = -2   # suspend the ``victims``, and then call ``next_start`` again
 
-cpdef enum:  # when amounts alone do not tell where a job fits, so that the scheduler is asked
+cpdef enum:  # whether a job needs a trial (a dry run of the scheduler), because resource amounts do not show where it fits
     TRIAL_NEVER
-    TRIAL_IF_TIGHT  # a gang of unequal Pods
+    TRIAL_IF_TIGHT  # a gang of unequal Pods: only if it would not fit with all Pods as large as its largest
     TRIAL_ALWAYS
 
 
 cdef class Strategy:
     cdef Jobs jobs
-    cdef Room room
+    cdef Room resources
     cdef Order order
-    cdef object trials                  # asks the scheduler
+    cdef object trials             # a ``Trials``, which runs the dry runs
     cdef const uint8_t[::1] needs_trial_J
-    cdef bint blocking
-    cdef bint is_limited                # the last unit must stay within ``room.limit_N``
-    cdef Py_ssize_t first_held          # the first unit of this decision that could not start, or -1
-    cdef list victims
+    cdef bint blocking             # a unit that cannot start blocks all units behind it
+    cdef bint is_limited           # the unit that ``next_start`` returned last must stay within ``resources.limit_N``
+    cdef Py_ssize_t first_blocked  # the first unit of this decision that could not start, or -1
+    cdef list victims              # the units to suspend
 
     cdef int begin(self, int64_t now_ns) except -1
     cdef Py_ssize_t next_start(self) except -3
-    cdef bint is_doubtful(self, Py_ssize_t unit) noexcept
+    cdef bint needs_trial(self, Py_ssize_t unit) noexcept
     cdef bint fits_now(self, Py_ssize_t unit) except -1

@@ -1,18 +1,22 @@
-"""The interface between the dispatcher, which acts, and the code that decides which units start."""
+"""The interface that decides which jobs of a batch queue start. The ``Dispatcher`` calls it and carries out the results.
+
+A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods. A *decision* is one pass over the queue. A *trial* is a
+dry run of the scheduler, for jobs whose fit does not follow from resource amounts alone.
+"""
 
 from libc.stdint cimport int64_t
 
 from kubesim._core.batch.jobs cimport Jobs
 from kubesim._core.batch.order cimport Order
-from kubesim._core.batch.room cimport Need, Room
+from kubesim._core.batch.room cimport UnitRequest, Room
 
 
 cdef class Strategy:
     """The base of ``Walk`` and ``Reshuffle``. ``needs_trial_J`` has a ``TRIAL_`` constant for each job."""
 
-    def __init__(self, Room room not None, Order order not None, trials, needs_trial_J, bint blocking):
-        self.jobs = room.jobs
-        self.room = room
+    def __init__(self, Room resources not None, Order order not None, trials, needs_trial_J, bint blocking):
+        self.jobs = resources.jobs
+        self.resources = resources
         self.order = order
         self.trials = trials
         self.needs_trial_J = needs_trial_J
@@ -24,19 +28,19 @@ cdef class Strategy:
         raise NotImplementedError
 
     cdef Py_ssize_t next_start(self) except -3:
-        """The next unit to start, FINISHED or SUSPEND. The unit before it has its nodes by now."""
+        """Return the next unit to start, FINISHED or SUSPEND. The previous unit must have been placed by now."""
         raise NotImplementedError
 
-    cdef bint is_doubtful(self, Py_ssize_t unit) noexcept:
-        """Whether a unit may fail although the free room holds as many of its smallest Pod."""
-        cdef Need most = self.room.need(unit, unit)
+    cdef bint needs_trial(self, Py_ssize_t unit) noexcept:
+        """Return whether only a trial can tell if a unit fits, given that it would fit if all its Pods were like its smallest."""
+        cdef UnitRequest most = self.resources.request_like(unit, unit)
         if self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_IF_TIGHT:
-            return self.room.count(self.room.free_NC, &most) < most.count
+            return self.resources.count(self.resources.free_NC, &most) < most.count
         return self.needs_trial_J[self.jobs.job_P[unit]] == TRIAL_ALWAYS
 
     cdef bint fits_now(self, Py_ssize_t unit) except -1:
-        """Whether the scheduler can place a unit in the free room."""
-        cdef Need need = self.room.least(unit)
-        if self.room.count(self.room.free_NC, &need) < need.count:
+        """Return whether the scheduler can place a unit now, without preemption."""
+        cdef UnitRequest request = self.resources.lower_request(unit)
+        if self.resources.count(self.resources.free_NC, &request) < request.count:
             return False
-        return not self.is_doubtful(unit) or self.trials.fits(unit, None)
+        return not self.needs_trial(unit) or self.trials.fits(unit, None)

@@ -1,40 +1,42 @@
+# Declarations for timeline.pyx, which predicts the free resources of each node over time, for backfilling.
+# Dimension key: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
 cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.batch.heap cimport Item
-from kubesim._core.batch.room cimport Need, Room
+from kubesim._core.batch.room cimport UnitRequest, Room
 
 
-cdef struct Track:           # the future of one node
-    int64_t *changes         # sorted by time; each is its time, and then what it adds to the node's level
+cdef struct Track:  # the expected changes of one node's free resources
+    int64_t *changes    # sorted by time; each entry is a time, followed by the C amounts that become free then
     Py_ssize_t count, capacity
-    int64_t first_ns         # the starts of its first and its last reservation; ENDLESS and 0 without one
-    int64_t last_ns
-    Py_ssize_t cursor        # during a search: the changes before it are in ``level_NC``
-    int64_t copies           # during a search: at most how many Pods fit from the present start on
-    int64_t checked_ns       # during a search: the start for which ``copies`` is exact
+    int64_t first_ns    # the start of its first reservation, or ENDLESS
+    int64_t last_ns     # the start of its last reservation, or 0
+    Py_ssize_t cursor   # during ``earliest``: the changes before this index are included in ``search_free_NC``
+    int64_t copies      # during ``earliest``: an upper bound of the Pods that fit from the start time being tried
+    int64_t checked_ns  # during ``earliest``: the start time for which ``copies`` is exact
 
 
 @cython.final
 cdef class Timeline:
-    cdef Room room
+    cdef Room resources
     cdef Track *tracks
     cdef Item *heap
     cdef Py_ssize_t row_count, width
     cdef int64_t now_ns
-    cdef int64_t first_ns                 # the start of the earliest reservation, or ENDLESS
-    cdef int64_t[::1] end_ns_P            # the expected end of each Pod with a node
-    cdef int64_t[:, ::1] level_NC
-    cdef int64_t[::1] low_C, step_C, other_C
-    cdef int64_t[:, ::1] booked           # a row for each reservation on a node: the node, the start, the end and the amounts
+    cdef int64_t first_ns                     # the start of the earliest reservation, or ENDLESS
+    cdef int64_t[::1] end_ns_P                # the expected end of each Pod with a node
+    cdef int64_t[:, ::1] search_free_NC       # during ``earliest``: what is free on each node at the start time last examined
+    cdef int64_t[::1] low_C, step_C, other_C  # scratch space
+    cdef int64_t[:, ::1] booked               # one row per reservation and node: the node's row, the start, the end and the amounts
     cdef Py_ssize_t booked_count
 
     cpdef int resize(self) except -1
-    cdef int enter(self, Py_ssize_t pod, int64_t end_ns) except -1
-    cdef int leave(self, Py_ssize_t pod) except -1
+    cdef int add_pod(self, Py_ssize_t pod, int64_t end_ns) except -1
+    cdef int remove_pod(self, Py_ssize_t pod) except -1
     cdef int clear(self, int64_t now_ns) except -1
     cdef const int64_t *lowest(self, Py_ssize_t row, int64_t until_ns) noexcept
-    cdef int fits_around(self, const Need *least, const Need *most, int64_t length_ns) noexcept
-    cdef int64_t earliest(self, const Need *need, int64_t length_ns) noexcept
-    cdef int reserve(self, const Need *need, int64_t start_ns, int64_t length_ns) except -1
-    cdef int book(self, Py_ssize_t row, const Need *need, int64_t copies, int64_t start_ns, int64_t length_ns) except -1
+    cdef int fits_around(self, const UnitRequest *least, const UnitRequest *most, int64_t length_ns) noexcept
+    cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) noexcept
+    cdef int reserve(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1
+    cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t copies, int64_t start_ns, int64_t length_ns) except -1

@@ -1,9 +1,10 @@
-"""The expected future of each node, for backfilling: the ends of running Pods, and the reservations of one decision.
+"""Predict the free resources of each node over time, so that a batch queue can backfill without delaying the jobs at its head.
 
-Each node has a sorted list of changes to its level, so a Pod costs the same on any number of nodes. A Pod that has outlasted its
-estimate is expected to end at once.
+The prediction consists of the expected ends of running Pods, and the reservations that the current *decision* (pass over the queue) has
+made for blocked jobs. Each node has its own sorted list of changes, so adding a Pod costs the same for any number of nodes. A Pod that has
+outlasted its estimate is expected to end immediately. A *unit* is what starts at once: a gang, or one Pod of a job of independent Pods.
 
-Dimension key: N nodes, C columns of a level, P Pods.
+Dimension key: N nodes (rows), C columns (resources, then individual GPUs), P Pods.
 """
 
 cimport cython
@@ -13,7 +14,7 @@ from libc.string cimport memcpy, memmove, memset
 
 from kubesim._core.batch.heap cimport Item, heapify, pop, sift_down
 from kubesim._core.batch.jobs cimport ENDLESS
-from kubesim._core.batch.room cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, Need, Room, add
+from kubesim._core.batch.room cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, UnitRequest, Room, add
 
 import numpy as np
 
@@ -23,58 +24,58 @@ cdef enum:  # the columns of ``booked``
 
 @cython.final
 cdef class Timeline:
-    """Follows a ``Room``. Call ``resize`` after that of the room."""
+    """The expected future of the nodes in a ``Room``. Call ``resize`` after each ``Room.resize``."""
 
-    def __init__(self, Room room not None):
-        self.room = room
-        self.end_ns_P = np.zeros(room.row_P.shape[0], np.int64)
+    def __init__(self, Room resources not None):
+        self.resources = resources
+        self.end_ns_P = np.zeros(resources.row_P.shape[0], np.int64)
 
     def __dealloc__(self):
         free_tracks(self.tracks, self.row_count)
         PyMem_Free(self.heap)
 
     cpdef int resize(self) except -1:
-        """Rebuild the tracks for the room's nodes, without reservations."""
-        cdef Py_ssize_t row, pod, count = self.room.row_count
+        """Rebuild the list of changes of every node, without reservations."""
+        cdef Py_ssize_t row, pod, count = self.resources.row_count
         free_tracks(self.tracks, self.row_count)
         self.tracks, self.row_count = NULL, 0
-        self.heap = <Item *> grown(self.heap, count * sizeof(Item))
-        self.tracks = <Track *> memset(grown(NULL, count * sizeof(Track)), 0, count * sizeof(Track))
-        self.row_count, self.width = count, self.room.width
+        self.heap = <Item *> reallocate(self.heap, count * sizeof(Item))
+        self.tracks = <Track *> memset(reallocate(NULL, count * sizeof(Track)), 0, count * sizeof(Track))
+        self.row_count, self.width = count, self.resources.width
         for row in range(count):
             self.tracks[row].first_ns = ENDLESS
-        self.level_NC = np.zeros((count, self.width), np.int64)
+        self.search_free_NC = np.zeros((count, self.width), np.int64)
         self.low_C, self.step_C, self.other_C = np.zeros((3, self.width), np.int64)
         self.booked = np.zeros((1, AMOUNTS + self.width), np.int64)
         self.booked_count, self.first_ns = 0, ENDLESS
-        for pod in self.room.placed_pods():
-            self.enter(pod, self.end_ns_P[pod])
+        for pod in self.resources.placed_pods():
+            self.add_pod(pod, self.end_ns_P[pod])
         return 0
 
     def ends(self):
-        """(expected end, Pod) of the Pods that have a node and will end, sorted."""
+        """Return the sorted pairs (expected end, Pod) of the Pods that have a node and will end."""
         cdef Py_ssize_t pod
-        return sorted([(self.end_ns_P[pod], pod) for pod in self.room.placed_pods() if self.end_ns_P[pod] < ENDLESS])
+        return sorted([(self.end_ns_P[pod], pod) for pod in self.resources.placed_pods() if self.end_ns_P[pod] < ENDLESS])
 
-    cdef int enter(self, Py_ssize_t pod, int64_t end_ns) except -1:
-        """A Pod has entered the room."""
+    cdef int add_pod(self, Py_ssize_t pod, int64_t end_ns) except -1:
+        """Record the expected end of a Pod. Call this after adding the Pod to the ``Room``."""
         self.end_ns_P[pod] = end_ns
-        return change(&self.tracks[self.room.row_P[pod]], end_ns, self.room.footprint(pod), 1, self.width)
+        return add_change(&self.tracks[self.resources.row_P[pod]], end_ns, self.resources.footprint(pod), 1, self.width)
 
-    cdef int leave(self, Py_ssize_t pod) except -1:
-        """A Pod is about to leave the room."""
-        return change(&self.tracks[self.room.row_P[pod]], self.end_ns_P[pod], self.room.footprint(pod), -1, self.width)
+    cdef int remove_pod(self, Py_ssize_t pod) except -1:
+        """Remove the expected end of a Pod. Call this before removing the Pod from the ``Room``."""
+        return add_change(&self.tracks[self.resources.row_P[pod]], self.end_ns_P[pod], self.resources.footprint(pod), -1, self.width)
 
     cdef int clear(self, int64_t now_ns) except -1:
-        """Begin a decision, without reservations."""
+        """Remove all reservations, to begin a decision."""
         cdef const int64_t *booking
         cdef Track *track
         while self.booked_count:
             self.booked_count -= 1
             booking = &self.booked[self.booked_count, 0]
             track = &self.tracks[booking[<int> ROW]]
-            change(track, booking[<int> START_NS], booking + <int> AMOUNTS, 1, self.width)
-            change(track, booking[<int> END_NS], booking + <int> AMOUNTS, -1, self.width)
+            add_change(track, booking[<int> START_NS], booking + <int> AMOUNTS, 1, self.width)
+            add_change(track, booking[<int> END_NS], booking + <int> AMOUNTS, -1, self.width)
             track.first_ns, track.last_ns = ENDLESS, 0
         self.now_ns, self.first_ns = now_ns, ENDLESS
         return 0
@@ -82,48 +83,52 @@ cdef class Timeline:
     # ---- starting now --------------------------------------------------------------------------------------------------------
 
     cdef const int64_t *lowest(self, Py_ssize_t row, int64_t until_ns) noexcept:
-        """What stays free on a node from now until before a time. It is valid until the next call."""
+        """Return what remains free on a node from now until just before ``until_ns``. The result is valid until the next call."""
         if self.tracks[row].first_ns >= until_ns:
-            return &self.room.free_NC[row, 0]
-        return window(self, row, self.now_ns, until_ns)
+            return &self.resources.free_NC[row, 0]
+        return free_during(self, row, self.now_ns, until_ns)
 
-    cdef int fits_around(self, const Need *least, const Need *most, int64_t length_ns) noexcept:
-        """Whether a unit can run from now on beside the reservations, and whether they keep it off some nodes; see ``Room.limits``."""
-        cdef Room room = self.room
+    cdef int fits_around(self, const UnitRequest *least, const UnitRequest *most, int64_t length_ns) noexcept:
+        """Return where a unit can run from now for ``length_ns`` without delaying a reservation: NOWHERE, ANYWHERE or WITHIN_LIMITS.
+
+        ``least`` and ``most`` are the lower and upper bound of its request. This sets ``self.resources.limits`` to the number of its Pods
+        that each node can take.
+        """
+        cdef Room resources = self.resources
         cdef Py_ssize_t row
         cdef int64_t copies, total = 0, until_ns = self.now_ns + length_ns
         cdef int verdict = ANYWHERE
         for row in range(self.row_count):
-            copies = room.copies(&room.free_NC[row, 0], least) if least.allowed_N[row] else 0
-            room.limits[row] = copies
+            copies = resources.copies(&resources.free_NC[row, 0], least) if least.allowed_N[row] else 0
+            resources.limits[row] = copies
             if copies and self.tracks[row].first_ns < until_ns:
-                window(self, row, self.now_ns, until_ns)
-                room.limits[row] = copies_in_window(self, row, most)
-                verdict = WITHIN_LIMITS if room.limits[row] < copies else verdict
-            total += room.limits[row]
+                free_during(self, row, self.now_ns, until_ns)
+                resources.limits[row] = count_in_window(self, row, most)
+                verdict = WITHIN_LIMITS if resources.limits[row] < copies else verdict
+            total += resources.limits[row]
         return verdict if total >= least.count else NOWHERE
 
     # ---- reserving -----------------------------------------------------------------------------------------------------------
 
-    cdef int64_t earliest(self, const Need *need, int64_t length_ns) noexcept:
-        """The first time after now from which a unit fits for its whole length, or ENDLESS.
+    cdef int64_t earliest(self, const UnitRequest *request, int64_t length_ns) noexcept:
+        """Return the first time after now from which a request fits for ``length_ns``, or ENDLESS.
 
-        The heap has each node under the next start at which it may take more Pods, so only that node is examined again.
+        The heap orders the nodes by the next start time at which they may fit more Pods, so only those nodes are examined again.
         """
         cdef Py_ssize_t row, count = 0
         cdef int64_t total = 0, start_ns = self.now_ns + 1
-        memcpy(&self.level_NC[0, 0], &self.room.free_NC[0, 0], self.row_count * self.width * sizeof(int64_t))
+        memcpy(&self.search_free_NC[0, 0], &self.resources.free_NC[0, 0], self.row_count * self.width * sizeof(int64_t))
         for row in range(self.row_count):
             self.tracks[row].cursor = self.tracks[row].copies = 0
-            if need.allowed_N[row]:
-                self.heap[count] = Item(examine(self, row, need, start_ns, length_ns), row)
+            if request.allowed_N[row]:
+                self.heap[count] = Item(count_from(self, row, request, start_ns, length_ns), row)
                 total += self.tracks[row].copies
                 count += 1
         heapify(self.heap, count)
         while count:
-            if total >= need.count:
-                total = recount(self, count, need, start_ns, length_ns)
-            if total >= need.count:
+            if total >= request.count:
+                total = recount(self, count, request, start_ns, length_ns)
+            if total >= request.count:
                 return start_ns
             start_ns = self.heap[0].key
             if start_ns >= ENDLESS:
@@ -131,30 +136,30 @@ cdef class Timeline:
             while self.heap[0].key == start_ns:
                 row = self.heap[0].value
                 total -= self.tracks[row].copies
-                self.heap[0].key = examine(self, row, need, start_ns, length_ns)
+                self.heap[0].key = count_from(self, row, request, start_ns, length_ns)
                 total += self.tracks[row].copies
                 sift_down(self.heap, count, 0)
         return ENDLESS
 
-    cdef int reserve(self, const Need *need, int64_t start_ns, int64_t length_ns) except -1:
-        """Book what ``earliest`` has just found, on the nodes that have the least free now: they are of least use to others."""
+    cdef int reserve(self, const UnitRequest *request, int64_t start_ns, int64_t length_ns) except -1:
+        """Reserve what ``earliest`` has just found. Prefer the nodes with the least free now, which are of least use to other jobs."""
         cdef Py_ssize_t row, count = 0
-        cdef int64_t copies, left = need.count
+        cdef int64_t copies, left = request.count
         for row in range(self.row_count):
             if self.tracks[row].copies:
-                self.heap[count] = Item(idleness(self.room, row), row)
+                self.heap[count] = Item(free_fraction_sum(self.resources, row), row)
                 count += 1
         heapify(self.heap, count)
         while left:
             row = pop(self.heap, count).value
             count -= 1
             copies = min(self.tracks[row].copies, left)
-            self.book(row, need, copies, start_ns, length_ns)
+            self.book(row, request, copies, start_ns, length_ns)
             left -= copies
         return 0
 
-    cdef int book(self, Py_ssize_t row, const Need *need, int64_t copies, int64_t start_ns, int64_t length_ns) except -1:
-        """Reserve room for some Pods on a node."""
+    cdef int book(self, Py_ssize_t row, const UnitRequest *request, int64_t copies, int64_t start_ns, int64_t length_ns) except -1:
+        """Reserve the resources of ``copies`` requested Pods on one node."""
         cdef Track *track = &self.tracks[row]
         cdef int64_t end_ns = min(start_ns + length_ns, ENDLESS)
         if self.booked_count == self.booked.shape[0]:
@@ -163,120 +168,123 @@ cdef class Timeline:
         cdef int64_t *amounts = booking + <int> AMOUNTS
         self.booked_count += 1
         booking[<int> ROW], booking[<int> START_NS], booking[<int> END_NS] = row, start_ns, end_ns
-        if need.gpu_milli:
-            memcpy(amounts, window(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
+        if request.gpu_milli:
+            memcpy(amounts, free_during(self, row, start_ns, end_ns), self.width * sizeof(int64_t))
             for _ in range(copies):
-                self.room.take(&self.low_C[0], need, &self.room.free_NC[row, 0], True)
+                self.resources.take(&self.low_C[0], request, &self.resources.free_NC[row, 0], True)
             add(amounts, &self.low_C[0], -1, self.width)
         else:
             memset(amounts, 0, self.width * sizeof(int64_t))
-            add(amounts, need.amounts, copies, self.room.resource_count)
-        change(track, start_ns, amounts, -1, self.width)
-        change(track, end_ns, amounts, 1, self.width)
+            add(amounts, request.amounts, copies, self.resources.resource_count)
+        add_change(track, start_ns, amounts, -1, self.width)
+        add_change(track, end_ns, amounts, 1, self.width)
         track.first_ns, track.last_ns = min(track.first_ns, start_ns), max(track.last_ns, start_ns)
         self.first_ns = min(self.first_ns, start_ns)
         return 0
 
 
-cdef const int64_t *window(Timeline timeline, Py_ssize_t row, int64_t start_ns, int64_t end_ns) noexcept:
-    """Set ``low_C`` to what is free on a node at all times from a start until before an end."""
+cdef const int64_t *free_during(Timeline timeline, Py_ssize_t row, int64_t start_ns, int64_t end_ns) noexcept:
+    """Set ``timeline.low_C`` to what is free on a node throughout [start_ns, end_ns), and return it."""
     cdef Track *track = &timeline.tracks[row]
     cdef Py_ssize_t width = timeline.width
-    cdef int64_t *level = &timeline.step_C[0]
+    cdef int64_t *free_C = &timeline.step_C[0]
     cdef int64_t *low = &timeline.low_C[0]
     cdef const int64_t *entry = track.changes
     cdef const int64_t *stop = entry + track.count * (width + 1)
-    memcpy(level, &timeline.room.free_NC[row, 0], width * sizeof(int64_t))
+    memcpy(free_C, &timeline.resources.free_NC[row, 0], width * sizeof(int64_t))
     while entry != stop and start_ns > timeline.now_ns and entry[0] <= start_ns:
-        add(level, entry + 1, 1, width)
+        add(free_C, entry + 1, 1, width)
         entry += width + 1
-    memcpy(low, level, width * sizeof(int64_t))
-    while entry != stop and entry[0] < end_ns and entry[0] <= track.last_ns:  # after the last reservation, the level only rises
-        add(level, entry + 1, 1, width)
-        lower(low, level, width)
+    memcpy(low, free_C, width * sizeof(int64_t))
+    while entry != stop and entry[0] < end_ns and entry[0] <= track.last_ns:  # free amounts only rise after last_ns
+        add(free_C, entry + 1, 1, width)
+        lower_to(low, free_C, width)
         entry += width + 1
     return low
 
 
-cdef int64_t examine(Timeline timeline, Py_ssize_t row, const Need *need, int64_t start_ns, int64_t length_ns) noexcept:
-    """Count the Pods that a node can take from a start on. Returns the next start at which they may be more. Starts must not fall."""
+cdef int64_t count_from(Timeline timeline, Py_ssize_t row, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
+    """Set ``track.copies`` to the number of Pods that fit on a node from ``start_ns`` for ``length_ns``.
+
+    Return the next start time at which more may fit. Within one search, ``start_ns`` must not decrease from call to call.
+    """
     cdef Track *track = &timeline.tracks[row]
-    cdef Py_ssize_t width = timeline.width, place, scarcest
-    cdef int64_t *level = &timeline.step_C[0]
+    cdef Py_ssize_t width = timeline.width, position, scarcest
+    cdef int64_t *free_C = &timeline.step_C[0]
     cdef int64_t *low = &timeline.low_C[0]
-    cdef int64_t copies, useful = need.count if timeline.row_count == 1 else 1
+    cdef int64_t copies, useful_count = request.count if timeline.row_count == 1 else 1
     while track.cursor < track.count and track.changes[track.cursor * (width + 1)] <= start_ns:
-        add(&timeline.level_NC[row, 0], track.changes + track.cursor * (width + 1) + 1, 1, width)
+        add(&timeline.search_free_NC[row, 0], track.changes + track.cursor * (width + 1) + 1, 1, width)
         track.cursor += 1
-    memcpy(level, &timeline.level_NC[row, 0], width * sizeof(int64_t))
-    memcpy(low, level, width * sizeof(int64_t))
-    track.copies, track.checked_ns = timeline.room.copies(low, need), start_ns
-    scarcest = place = track.cursor
+    memcpy(free_C, &timeline.search_free_NC[row, 0], width * sizeof(int64_t))
+    memcpy(low, free_C, width * sizeof(int64_t))
+    track.copies, track.checked_ns = timeline.resources.copies(low, request), start_ns
+    scarcest = position = track.cursor
     cdef int64_t last_ns = min(start_ns + length_ns - 1, track.last_ns)
-    while track.copies >= useful and place < track.count and track.changes[place * (width + 1)] <= last_ns:
-        add(level, track.changes + place * (width + 1) + 1, 1, width)
-        place += 1
-        if lower(low, level, width):
-            copies = timeline.room.copies(low, need)
-            scarcest = place if copies < track.copies else scarcest
+    while track.copies >= useful_count and position < track.count and track.changes[position * (width + 1)] <= last_ns:
+        add(free_C, track.changes + position * (width + 1) + 1, 1, width)
+        position += 1
+        if lower_to(low, free_C, width):
+            copies = timeline.resources.copies(low, request)
+            scarcest = position if copies < track.copies else scarcest
             track.copies = copies
     return track.changes[scarcest * (width + 1)] if scarcest < track.count else ENDLESS
 
 
-cdef int64_t recount(Timeline timeline, Py_ssize_t count, const Need *need, int64_t start_ns, int64_t length_ns) noexcept:
-    """Make the counts of the nodes in the heap exact, and return their sum. A later start may have run into a reservation."""
-    cdef Py_ssize_t place, row
+cdef int64_t recount(Timeline timeline, Py_ssize_t count, const UnitRequest *request, int64_t start_ns, int64_t length_ns) noexcept:
+    """Recount the nodes in the heap whose count may be too high because a later start overlaps a reservation. Return the sum."""
+    cdef Py_ssize_t position, row
     cdef int64_t total = 0
-    for place in range(count):
-        row = timeline.heap[place].value
+    for position in range(count):
+        row = timeline.heap[position].value
         if timeline.tracks[row].copies and timeline.tracks[row].checked_ns < min(start_ns, timeline.tracks[row].last_ns):
-            timeline.heap[place].key = examine(timeline, row, need, start_ns, length_ns)
+            timeline.heap[position].key = count_from(timeline, row, request, start_ns, length_ns)
         total += timeline.tracks[row].copies
     heapify(timeline.heap, count)
     return total
 
 
-cdef int64_t copies_in_window(Timeline timeline, Py_ssize_t row, const Need *need) noexcept:
-    """How many Pods that start now fit ``low_C``, on the GPUs that the scheduler will give them."""
-    cdef Room room = timeline.room
+cdef int64_t count_in_window(Timeline timeline, Py_ssize_t row, const UnitRequest *request) noexcept:
+    """Return how many Pods that start now fit in ``timeline.low_C``, given the GPUs that the scheduler will assign to them."""
+    cdef Room resources = timeline.resources
     cdef int64_t *low = &timeline.low_C[0]
-    cdef int64_t *present = &timeline.other_C[0]
-    cdef int64_t taken, most = room.copies(low, need)
+    cdef int64_t *free_now = &timeline.other_C[0]
+    cdef int64_t taken, most = resources.copies(low, request)
     cdef Py_ssize_t column
-    if not need.gpu_milli:
+    if not request.gpu_milli:
         return most
-    memcpy(present, &room.free_NC[row, 0], room.width * sizeof(int64_t))
+    memcpy(free_now, &resources.free_NC[row, 0], resources.width * sizeof(int64_t))
     for taken in range(most):
-        room.take(low, need, present, False)
-        room.take(present, need, present, False)
-        for column in range(room.resource_count, room.width):
-            if low[column] < 0 and present[column] < room.free_NC[row, column]:
+        resources.take(low, request, free_now, False)
+        resources.take(free_now, request, free_now, False)
+        for column in range(resources.resource_count, resources.width):
+            if low[column] < 0 and free_now[column] < resources.free_NC[row, column]:
                 return taken
     return most
 
 
-cdef inline bint lower(int64_t *low, const int64_t *level, Py_ssize_t width) noexcept:
-    """Take the minimum in each column. Returns whether that changed anything."""
+cdef inline bint lower_to(int64_t *low, const int64_t *free_C, Py_ssize_t width) noexcept:
+    """Set ``low`` to the elementwise minimum of both vectors. Return whether that changed anything."""
     cdef Py_ssize_t column
     cdef bint has_changed = False
     for column in range(width):
-        if level[column] < low[column]:
-            low[column] = level[column]
+        if free_C[column] < low[column]:
+            low[column] = free_C[column]
             has_changed = True
     return has_changed
 
 
-cdef int64_t idleness(Room room, Py_ssize_t row) noexcept:
-    """The sum of the free fractions of a node's resources, in millionths."""
+cdef int64_t free_fraction_sum(Room resources, Py_ssize_t row) noexcept:
+    """Return the sum of the free fractions of a node's resources, in millionths."""
     cdef Py_ssize_t column
     cdef double total = 0
-    for column in range(room.resource_count):
-        total += <double> room.free_NC[row, column] / max(room.size_NC[row, column], 1)
+    for column in range(resources.resource_count):
+        total += <double> resources.free_NC[row, column] / max(resources.size_NC[row, column], 1)
     return <int64_t> (total * 1e6)
 
 
-cdef int change(Track *track, int64_t time_ns, const int64_t *vector, int64_t sign, Py_ssize_t width) except -1:
-    """Add a vector to the change at a time. A change that becomes zero is removed."""
+cdef int add_change(Track *track, int64_t time_ns, const int64_t *vector, int64_t sign, Py_ssize_t width) except -1:
+    """Add ``sign * vector`` to a track's change at ``time_ns``. A change that becomes zero is removed."""
     cdef Py_ssize_t stride = width + 1, low = 0, high = track.count, middle, column
     if time_ns >= ENDLESS:
         return 0
@@ -287,7 +295,7 @@ cdef int change(Track *track, int64_t time_ns, const int64_t *vector, int64_t si
         else:
             high = middle
     if track.count == track.capacity:
-        track.changes = <int64_t *> grown(track.changes, (2 * track.capacity + 4) * stride * sizeof(int64_t))
+        track.changes = <int64_t *> reallocate(track.changes, (2 * track.capacity + 4) * stride * sizeof(int64_t))
         track.capacity = 2 * track.capacity + 4
     cdef int64_t *entry = track.changes + low * stride
     if low == track.count or entry[0] != time_ns:
@@ -304,7 +312,7 @@ cdef int change(Track *track, int64_t time_ns, const int64_t *vector, int64_t si
     return 0
 
 
-cdef void *grown(void *memory, size_t size) except NULL:
+cdef void *reallocate(void *memory, size_t size) except NULL:
     memory = PyMem_Realloc(memory, size + 1)
     if not memory:
         raise MemoryError

@@ -9,7 +9,7 @@ from kubesim._core.batch.timeline import Timeline
 class Walk(Strategy):
     def __init__(
         self,
-        room: Room,
+        resources: Room,
         order: Order,
         trials: object,
         needs_trial_J: NDArray[np.uint8],
