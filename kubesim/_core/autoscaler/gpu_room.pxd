@@ -1,3 +1,4 @@
+# Declarations for the node autoscalers' check of whether a Pod's GPU request fits on a row (node).
 cimport cython
 
 from kubesim._core.autoscaler.records cimport Movable
@@ -7,7 +8,7 @@ from kubesim._core.scheduler.undo cimport UndoLog
 
 @cython.final
 cdef class GpuRoom:
-    cdef GpuColumns gpus  # of the view's table
-    cdef UndoLog log      # has the Pods that a trial has moved to each row
+    cdef GpuColumns gpus  # the free part of each GPU in the autoscaler's node table
+    cdef UndoLog log      # has the Pods that the current simulation has tentatively moved to each row
 
-    cdef bint takes(self, Py_ssize_t row, Movable pod, list screened) except -1
+    cdef bint fits(self, Py_ssize_t row, Movable pod, list tentative_pods) except -1

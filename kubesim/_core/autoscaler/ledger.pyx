@@ -1,6 +1,8 @@
-"""What a node autoscaler does for every change of a Pod: keep it in its view, and decide whether to look again.
+"""The compiled base classes that handle every Pod change for a node autoscaler.
 
-``NodeTable.check`` verifies the table, and tests/autoscaler/test_search.py the columns.
+``Ledger`` records which node each Pod is on. ``Follower`` updates it, and wakes the autoscaler when a change may affect a decision.
+A Pod's ``moves`` is true if the Pod would have to run elsewhere without its node; it is false for DaemonSet Pods, for example.
+``NodeTable.check`` verifies the node table, and tests/autoscaler/test_search.py verifies the per-node columns.
 """
 
 from libc.stdint cimport int64_t
@@ -9,18 +11,19 @@ from kubesim._core.autoscaler.records cimport DELETING, Host, Movable, Tally
 
 
 cdef class Ledger:
-    """The base of ``View``, which defines ``_examine`` and ``_drop_stand_in``: where each Pod is."""
+    """Tracks the node of each Pod. The subclass ``View`` is the autoscaler's model of the cluster, and defines the missing methods."""
 
     def __init__(self, table, Tally columns not None, int64_t priority_min, bint counts_nominated):
         self.table, self.residents, self.columns = table, table.residents, columns
         self.priority_min, self.counts_nominated = priority_min, counts_nominated
-        self.nodes, self.pods, self.pending, self.homeless, self.undisruptable = {}, {}, {}, {}, set()
+        self.nodes, self.pods, self.pending, self.pods_of_unknown_nodes, self.undisruptable = {}, {}, {}, {}, set()
 
     cpdef int put_pod(self, Movable pod, node_name, bint is_unschedulable, nominated, int64_t now_ns) except -1:
         """Add a Pod, or replace it by its new state."""
         cdef Movable old = self.pods.get((<Movable?> pod).uid)
         if old is not None:
-            pod.hint, pod.order = old.hint, pod.order[:2] + old.order[2:]
+            pod.hint = old.hint
+            pod.order = pod.order[:2] + old.order[2:]  # the new cpu and memory, with the old creation time and sequence number
             self.remove_pod(pod.uid, now_ns)
         self.pods[pod.uid] = pod
         self.version += 1
@@ -32,7 +35,7 @@ cdef class Ledger:
         if name in self.nodes:
             self.enter(pod, self.nodes[name], now_ns)
         elif name:
-            self.homeless.setdefault(name, {})[pod.uid] = pod
+            self.pods_of_unknown_nodes.setdefault(name, {})[pod.uid] = pod
         elif is_unschedulable and not nominated and pod.moves:
             self.pending[pod.uid] = pod
         return 0
@@ -46,20 +49,23 @@ cdef class Ledger:
         self.undisruptable.discard(uid)
         if pod.node is not None:
             self.leave(pod, now_ns)
-        elif self.pending.pop(uid, None) is None and self.homeless:
-            self.homeless = {name: pods for name, pods in self.homeless.items() if pods.pop(uid, None) is None or pods}
+        elif self.pending.pop(uid, None) is None and self.pods_of_unknown_nodes:
+            # Remove the Pod from whichever unknown node has it, and drop that node's entry if it is now empty.
+            self.pods_of_unknown_nodes = {
+                name: pods for name, pods in self.pods_of_unknown_nodes.items() if pods.pop(uid, None) is None or pods
+            }
         return 0
 
     def _house(self, Host node not None, int64_t now_ns):
-        """Put on a node the Pods that were bound to it while it was not known."""
-        for pod in self.homeless.pop(node.name, {}).values():
+        """Add to a new node the Pods that were bound to it before the node was known."""
+        for pod in self.pods_of_unknown_nodes.pop(node.name, {}).values():
             self.enter(pod, node, now_ns)
 
     def _unhouse(self, Host node not None):
-        """Undo ``_house``, for all Pods of the node."""
+        """Remove all Pods from a node, and keep them aside in case the node appears again."""
         for pod in list(node.pods.values()):
             self.leave(pod, 0)
-            self.homeless.setdefault(node.name, {})[pod.uid] = pod
+            self.pods_of_unknown_nodes.setdefault(node.name, {})[pod.uid] = pod
 
     cdef int enter(self, Movable pod, Host node, int64_t now_ns) except -1:
         if not pod.moves and node.expected:
@@ -89,42 +95,45 @@ cdef class Ledger:
 
 
 cdef inline bint has_only_amounts(Movable pod) except -1:
-    """Whether ``Residents`` records all that the table keeps of a Pod."""
+    """Return whether a Pod has no host ports, volumes or claims, so that the fast path ``Residents`` can account for it."""
     return pod.facts.demand is not None and not (pod.facts.host_ports or pod.facts.volume_count or pod.facts.claims)
 
 
 cdef class Follower:
-    """The base of ``Autoscaler``, which documents it and defines ``wake``."""
+    """Receives Pod changes. The subclass ``Autoscaler`` documents the attributes and defines ``wake``."""
 
     def __init__(self, Ledger view not None, fleet):
         self.view, self.kernel, self.history, self.drains, self.ready_ns = view, fleet.kernel, fleet.history, fleet.drains, fleet.ready_ns
         self.changed_ns, self.told, self.pending_ns = fleet.kernel.now_ns, {}, {}
 
     cpdef pod_changed(self, Movable pod, node_name, bint is_unschedulable=False, nominated=""):
-        """A Pod was added or changed. ``node_name`` is "" while it is not bound."""
+        """Handle a Pod that was added or changed. ``node_name`` is "" while it is not bound."""
         cdef int64_t now_ns = self.kernel.now_ns
         cdef Movable old = self.view.pods.get((<Movable?> pod).uid)
         if pod.moves and old is None:
-            self.arrived()
+            self.on_workload_pod_added()
         elif old is not None and old.moves and not pod.moves:
-            self.left(old, pod.is_disrupted)
+            self.on_workload_pod_removed(old, pod.is_disrupted)
         if node_name and (old is None or old.node is None):
             self.occupancy_changed(now_ns)
         self.view.put_pod(pod, node_name, is_unschedulable, nominated, now_ns)
-        cdef bint is_pending = pod.uid in self.view.pending, is_new = is_pending and pod.uid not in self.pending_ns
+        cdef bint is_pending = pod.uid in self.view.pending
+        cdef bint is_new = is_pending and pod.uid not in self.pending_ns
         if is_new:
             self.pending_ns[pod.uid] = now_ns
-        elif node_name and (since_ns := self.pending_ns.pop(pod.uid, None)) and self.ready_ns.get(node_name, 0) >= since_ns:
-            self.history.waits_ns.append(now_ns - since_ns)
+        elif node_name:
+            since_ns = self.pending_ns.pop(pod.uid, None)
+            if since_ns and self.ready_ns.get(node_name, 0) >= since_ns:  # the Pod had to wait for this node to become ready
+                self.history.waits_ns.append(now_ns - since_ns)
         self.notify(now_ns, is_pending, is_new)
 
     cpdef pod_removed(self, uid, bint is_disrupted=False):
-        """A Pod has ended or was deleted. One that was preempted or evicted comes back, and is no change of the workload."""
+        """Handle a Pod that ended or was deleted. ``is_disrupted`` means preempted or evicted, so a replacement is expected."""
         cdef int64_t now_ns = self.kernel.now_ns
         cdef Movable old = self.view.pods.get(uid)
         if old is not None:
             if old.moves:
-                self.left(old, is_disrupted)
+                self.on_workload_pod_removed(old, is_disrupted)
             self.occupancy_changed(now_ns)
             self.view.remove_pod(uid, now_ns)
             self.pending_ns.pop(uid, None)
@@ -132,34 +141,40 @@ cdef class Follower:
             self.notify(now_ns, False, False)
 
     def changed(self, bint has_new_pod=False):
-        """Anything else changed that a decision may depend on."""
+        """Handle any other change that a decision may depend on."""
         self.notify(self.kernel.now_ns, True, has_new_pod)
 
     cpdef occupancy_changed(self, int64_t now_ns):
-        """A Pod was bound or is gone, or a node came, became ready or goes."""
+        """Record that a Pod was bound or removed, or that a node was added, became ready or is being removed."""
         self.occupancy_version += 1
         self.occupancy_ns = now_ns
 
-    cdef int arrived(self) except -1:
-        """A replacement may be reported before the Pod that it replaces is reported as gone, so draining nodes excuse it too."""
-        if self.owed_count > 0 or self.drains:
-            self.owed_count -= 1
+    cdef int on_workload_pod_added(self) except -1:
+        """Handle a new Pod, which is a change of the workload unless it replaces an evicted or preempted Pod.
+
+        A replacement may be reported before the removal of the Pod that it replaces, so any Pod that appears during a drain counts as one.
+        """
+        if self.awaited_replacements > 0 or self.drains:
+            self.awaited_replacements -= 1
             return 0
-        self.owed_count = 0
+        self.awaited_replacements = 0
         return self.restart()
 
-    cdef int left(self, Movable pod, bint is_disrupted) except -1:
+    cdef int on_workload_pod_removed(self, Movable pod, bint is_disrupted) except -1:
+        """Handle the removal of a Pod, which is a change of the workload unless the Pod was evicted or preempted."""
         if is_disrupted or (pod.node is not None and self.view.columns.phase[pod.node.row] == DELETING):
-            self.owed_count += 1
+            self.awaited_replacements += 1
             return 0
         return self.restart()
 
     cdef int restart(self) except -1:
+        """Restart the history's detection of endless scaling loops, because the workload has changed."""
         if self.history.has_acted:
             self.history.restart()
         return 0
 
     cdef int notify(self, int64_t now_ns, bint wakes, bint has_new_pod) except -1:
+        """Record the time of a change and wake all drains. Wake the autoscaler too if it is asleep or ``wakes`` is true."""
         self.changed_ns = now_ns
         for drain in self.drains.values():
             drain.wake()

@@ -1,4 +1,8 @@
-"""First-fit moves of an autoscaler's Pods, deferred in the node table's undo log. The reference is tests/autoscaler/test_search.py."""
+"""Move Pods tentatively between the rows (nodes) of a node table, so that an autoscaler can simulate adding or removing nodes.
+
+Moves are *deferred* in the table's undo log: they update only the used resources until a filter needs the full change.
+The reference implementation is in tests/autoscaler/test_search.py.
+"""
 
 from kubesim._core.autoscaler.records cimport Host, Movable
 from kubesim._core.autoscaler.search cimport Search
@@ -10,12 +14,12 @@ from functools import partial
 
 
 cdef class Moves:
-    """Moves Pods between the rows of a node table, and finds the first row that takes a Pod. ``filters`` is the view's ``Filters``."""
+    """Moves Pods between rows, and finds the first row on which a Pod fits. ``filters`` is the autoscaler's ``Filters``."""
 
     cdef UndoLog log
     cdef ChangeLog node_log
     cdef object filters, index_of_pods
-    cdef object add_in_full, remove_in_full  # complete a deferred move
+    cdef object add_in_full, remove_in_full  # the undo log calls these to complete a deferred move
 
     def __init__(self, table, filters):
         self.log = table.undo_log
@@ -36,11 +40,11 @@ cdef class Moves:
     cpdef place(self, Movable pod, Py_ssize_t row):
         """Put a Pod on a row."""
         self.log.defer(self.add_in_full, pod, row, (<Movable?> pod).demand, 1)
-        if pod.facts.has_pod_terms:  # its anti-affinity may make other Pods need all filters
+        if pod.facts.has_pod_terms:  # its anti-affinity can affect other Pods, whose filters must therefore see it
             self.log.complete()
 
     def lift(self, pods, Py_ssize_t row):
-        """Take Pods off their row."""
+        """Remove Pods from their row."""
         for pod in pods:
             self.log.defer(self.remove_in_full, pod, row, (<Movable?> pod).demand, -1)
 
@@ -52,6 +56,7 @@ cdef class Moves:
         """Return the first row of a search where a Pod passes all filters, or -1."""
         if pod is None or search is None:
             raise TypeError("expected a Pod and a search")
+        # Fast path: the Pod's cached mask of allowed rows is up to date, and no Pod on a node has affinity terms.
         if pod.mask is not None and pod.mask.position == self.node_log.end and not self.index_of_pods.carriers:
             return search.first(pod, pod.mask, pod.demand)
         mask = self.filters.plain_mask(pod)
@@ -67,7 +72,7 @@ cdef class Moves:
         return self.filters.feasible_N(pod)
 
     def place_until_stuck(self, pods, Search search not None):
-        """Place Pods until one fits on no row of the search; return that one, or None."""
+        """Place Pods in order until one fits on no row of the search. Return that Pod, or None if all were placed."""
         for pod in pods:
             if self.fit(pod, search) < 0:
                 return pod

@@ -1,6 +1,7 @@
-"""What the compiled code of the autoscalers reads of nodes and Pods; ``kubesim.autoscaler.records`` documents the fields.
+"""The compiled base classes of a node autoscaler's records of nodes and Pods, and Cluster Autoscaler's node utilization.
 
-The reference is tests/autoscaler/test_search.py. Dimension key: N rows of the node table, R resources.
+The subclasses in ``kubesim.autoscaler.records`` document the fields. A *movable* Pod is one that would have to run elsewhere without its
+node. The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows (nodes) of the node table, R resources.
 """
 
 cimport cython
@@ -15,19 +16,20 @@ cdef object order_of = attrgetter("order")
 
 
 cdef class Host:
-    """The base of ``Node``."""
+    """One node and its Pods. This is the base class of ``Node``."""
 
     def __init__(self, name, Py_ssize_t row):
         self.name, self.row, self.pods, self.movable, self.expected = name, row, {}, {}, []
 
     cdef list largest_first(self):
+        """Return the movable Pods, the largest first. The list is cached, and ``Tally.count`` keeps it up to date."""
         if self.by_size is None:
             self.by_size = sorted(self.movable.values(), key=order_of)
         return self.by_size
 
 
 cdef class Movable:
-    """The base of ``Pod``. ``hint`` is the row where it last found room, or -1."""
+    """One Pod. This is the base class of ``Pod``. ``hint`` is the row on which the Pod last fitted, or -1."""
 
     def __init__(self, PodInfo info not None, Demand demand not None, created_ns, number):
         self.info, self.facts, self.uid, self.demand, self.created_ns = info, info.facts, info.uid, demand, created_ns
@@ -42,23 +44,23 @@ cpdef double eviction_cost(double priority, double deletion_cost) noexcept:
 
 
 cdef class Tally:
-    """The base of ``Columns``."""
+    """Typed views of the autoscaler's per-node arrays. This is the base class of ``Columns``, which owns the arrays."""
 
     def bind(self):
-        """Use the arrays that the attributes name now."""
+        """Refresh the views. Call this after replacing any of the ``*_N`` arrays."""
         self.phase, self.group, self.type, self.price, self.cost = self.phase_N, self.group_N, self.type_N, self.price_N, self.cost_N
-        self.movable_count, self.intricate_count = self.movable_count_N, self.intricate_count_N
+        self.movable_count, self.non_simple_count = self.movable_count_N, self.intricate_count_N
         self.changed_ns, self.held_ns, self.is_spot = self.changed_ns_N, self.held_ns_N, self.is_spot_N
 
     cdef int count(self, Host node, Movable pod, int sign, int64_t now_ns) except -1:
-        """A movable Pod has come to a node or left it."""
+        """Update a node's columns after a movable Pod was added to it (``sign=1``) or removed from it (``sign=-1``)."""
         cdef Py_ssize_t index = 0
         if not 0 <= node.row < self.cost.shape[0]:
             raise IndexError(f"row {node.row} of {self.cost.shape[0]}")
         self.movable_count[node.row], self.changed_ns[node.row] = len(node.movable), now_ns
         self.cost[node.row] += sign * pod.cost  # exact: costs are multiples of 2^-27
         if not pod.is_simple:
-            self.intricate_count[node.row] += sign
+            self.non_simple_count[node.row] += sign
         if node.by_size is not None and sign < 0:
             node.by_size.remove(pod)
         elif node.by_size is not None:
@@ -68,7 +70,7 @@ cdef class Tally:
         return 0
 
     def rows(self, *phases):
-        """The rows in these phases: ascending within a phase, and the phases in the order given."""
+        """Return the rows in these phases: ascending within a phase, and the phases in the order given."""
         cdef Py_ssize_t row
         cdef int64_t phase
         cdef const int64_t *phase_N = &self.phase[0]
@@ -77,7 +79,10 @@ cdef class Tally:
 
 @cython.final
 cdef class Utilization:
-    """Cluster Autoscaler's share of a node: the larger of CPU and memory, or on a node with any of the columns ``gpus``, of those."""
+    """Cluster Autoscaler's utilization of a node, which is the requested share of its allocatable resources.
+
+    On a node with GPUs it is the largest share among the resource columns ``gpus``. On other nodes it is the larger of CPU and memory.
+    """
 
     cdef const int64_t[:, ::1] used_NR, allocatable_NR
     cdef list gpus
@@ -90,34 +95,42 @@ cdef class Utilization:
             raise ValueError("expected arrays of one shape, which have the columns of the GPUs")
 
     def of(self, Py_ssize_t row):
-        """A row's share and its threshold."""
+        """Return a row's utilization, and the threshold that applies to it."""
         if not 0 <= row < self.used_NR.shape[0]:
             raise IndexError(f"row {row} of {self.used_NR.shape[0]}")
         cdef double gpu_share = self.gpu_share(row)
         return (gpu_share, self.gpu_threshold) if gpu_share >= 0 else (max(self.share(row, 0), self.share(row, 1)), self.threshold)
 
     def low_rows(self, Tally columns not None, bint takes_ready, bint takes_unready):
-        """The rows of the ready or unready nodes of any group whose share is at most their threshold, ascending."""
+        """Return, in ascending order, the rows that belong to a node group and whose utilization is at most their threshold.
+
+        ``takes_ready`` and ``takes_unready`` select whether ready and unready nodes are included.
+        """
         cdef Py_ssize_t row
         cdef int64_t phase
         cdef double gpu_share
         cdef list found = []
-        cdef bint has_gpus = len(self.gpus) > 0
+        cdef bint is_low, has_gpus = len(self.gpus) > 0
         for row in range(min(self.used_NR.shape[0], columns.phase.shape[0])):
             phase = columns.phase[row]
             if ((takes_ready and phase == READY) or (takes_unready and phase == UNREADY)) and columns.group[row] >= 0:
                 gpu_share = self.gpu_share(row) if has_gpus else -1
-                if gpu_share <= self.gpu_threshold if gpu_share >= 0 else self.share(row, 0) <= self.threshold >= self.share(row, 1):
+                if gpu_share >= 0:
+                    is_low = gpu_share <= self.gpu_threshold
+                else:
+                    is_low = self.share(row, 0) <= self.threshold and self.share(row, 1) <= self.threshold  # cpu and memory
+                if is_low:
                     found.append(row)
         return found
 
     cdef double gpu_share(self, Py_ssize_t row) except -2:
-        """-1 without GPUs."""
+        """Return the highest utilization among a row's GPU resources, or -1 if the node has no GPUs."""
         cdef Py_ssize_t column
         cdef double share = 0
         cdef bint has_gpus = False
         for column in self.gpus:
-            share, has_gpus = max(share, self.share(row, column)), has_gpus or self.allocatable_NR[row, column] != 0
+            share = max(share, self.share(row, column))
+            has_gpus = has_gpus or self.allocatable_NR[row, column] != 0
         return share if has_gpus else -1
 
     cdef inline double share(self, Py_ssize_t row, Py_ssize_t column) noexcept:

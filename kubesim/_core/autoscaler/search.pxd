@@ -1,3 +1,4 @@
+# Declarations for search.pyx, the node autoscalers' first-fit search. Dimension key: N rows (nodes) of the node table, K rows to search.
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
@@ -10,12 +11,12 @@ from kubesim._core.scheduler.verdicts cimport Mask
 @cython.final
 cdef class Search:
     cdef Rows rows
-    cdef int64_t *order_K  # one allocation with ``open_N``
-    cdef uint8_t *open_N
-    cdef Py_ssize_t count, row_count
-    cdef bint wraps
-    cdef public Py_ssize_t cursor
-    cdef public GpuRoom gpu_room  # None unless the scheduler keeps each share on one GPU
+    cdef int64_t *order_K             # the rows to search, in order; shares one allocation with ``open_N``
+    cdef uint8_t *open_N              # whether a row is currently included in the search
+    cdef Py_ssize_t count, row_count  # K and N
+    cdef bint wraps                   # a search starts at ``cursor`` and wraps around, instead of starting at the first row
+    cdef public Py_ssize_t cursor     # the index in ``order_K`` after the previous match
+    cdef public GpuRoom gpu_room      # None unless the scheduler assigns each GPU share to one particular GPU
 
     cdef int allocate(self, Rows rows, Py_ssize_t count_max) except -1
     cdef int append(self, Py_ssize_t row) except -1
@@ -23,7 +24,8 @@ cdef class Search:
     cpdef bint set_open(self, Py_ssize_t row, bint is_open) except -1
     cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) except -2
 
-    cdef inline bint takes(self, Py_ssize_t row, Mask mask, Demand demand) noexcept:
+    cdef inline bint fits(self, Py_ssize_t row, Mask mask, Demand demand) noexcept:
+        """Return whether a row is included, has the resources for ``demand`` and is allowed by ``mask``. None skips either check."""
         cdef Py_ssize_t index, column
         if not self.open_N[row]:
             return False
@@ -36,5 +38,5 @@ cdef class Search:
                 return False
         return mask is None or mask.allows(row)
 
-    cdef inline bint has_gpus(self, Py_ssize_t row, Movable pod, list screened) except -1:
-        return self.gpu_room is None or self.gpu_room.takes(row, pod, screened)
+    cdef inline bint has_gpus(self, Py_ssize_t row, Movable pod, list tentative_pods) except -1:
+        return self.gpu_room is None or self.gpu_room.fits(row, pod, tentative_pods)

@@ -1,4 +1,4 @@
-"""The node autoscalers' search for room: the first of some rows that can take a Pod, by amounts and a mask of allowed rows.
+"""The node autoscalers' first-fit search: find the first of some rows (nodes) that a Pod is allowed on and that has enough free resources.
 
 The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows of the node table, K rows to search.
 """
@@ -17,7 +17,8 @@ from kubesim._core.scheduler.verdicts cimport Mask
 cdef class Search:
     """First fit over a sequence of rows.
 
-    With ``wraps``, a Pod's hint is tried first, and a search starts at ``cursor``, after the previous match.
+    With ``wraps``, the row on which the Pod last fitted (``pod.hint``) is tried first. The search then starts at ``cursor``, which is just
+    after the previous match, and wraps around.
     """
 
     def __init__(self, Rows rows not None, order not None, bint wraps=False, Py_ssize_t cursor=0):
@@ -49,7 +50,7 @@ cdef class Search:
         return 0
 
     cpdef Search copy(self):
-        """The same rows, of which the same are open."""
+        """Return an independent search over the same rows, with the same rows excluded."""
         cdef Search other = Search.__new__(Search)
         other.allocate(self.rows, self.count)
         other.count, other.wraps, other.cursor = self.count, self.wraps, self.cursor
@@ -59,7 +60,7 @@ cdef class Search:
         return other
 
     cpdef bint set_open(self, Py_ssize_t row, bint is_open) except -1:
-        """Leave a row out of searches or take it in again; return whether it was in."""
+        """Include a row in the search or exclude it. Return whether it was included before."""
         if row < 0 or row >= self.row_count:
             raise IndexError(f"row {row} of {self.row_count}")
         cdef bint was_open = self.open_N[row]
@@ -67,23 +68,23 @@ cdef class Search:
         return was_open
 
     def find(self, Movable pod not None, Mask mask not None, bint checks_amounts=True):
-        """The row for a Pod, or -1. Nothing is taken from it."""
+        """Return the first row that ``mask`` allows and on which the Pod fits, or -1. The Pod is not added to that row."""
         if pod.demand is None:
             raise ValueError("pod: it has no demand")
         return self.first(pod, mask, pod.demand if checks_amounts else None)
 
     def has_room(self, Movable pod not None):
-        """Whether any row has the amounts for a Pod."""
+        """Return whether any included row has enough free resources for a Pod, ignoring all other filters."""
         cdef Py_ssize_t index
         for index in range(self.count):
-            if self.takes(self.order_K[index], None, pod.demand):
+            if self.fits(self.order_K[index], None, pod.demand):
                 return True
         return False
 
     cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) except -2:
         cdef Py_ssize_t step, row, count = self.count
         cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0
-        if self.wraps and 0 <= pod.hint < self.row_count and self.takes(pod.hint, mask, demand):
+        if self.wraps and 0 <= pod.hint < self.row_count and self.fits(pod.hint, mask, demand):
             if demand is None or self.has_gpus(pod.hint, pod, None):
                 return pod.hint
         cdef const int64_t *allocatable = &self.rows.allocatable_NR[0, 0]
@@ -92,7 +93,8 @@ cdef class Search:
         for step in range(count):
             row = self.order_K[index]
             index = index + 1 if index + 1 < count else 0
-            if (not cpu or cpu <= allocatable[row * width] - used[row * width]) and self.takes(row, mask, demand):
+            # Checking cpu first through raw pointers rejects most rows cheaply.
+            if (not cpu or cpu <= allocatable[row * width] - used[row * width]) and self.fits(row, mask, demand):
                 if demand is not None and not self.has_gpus(row, pod, None):
                     continue
                 if self.wraps:
@@ -102,7 +104,10 @@ cdef class Search:
 
 
 def search_in(Rows rows not None, Tally columns not None, tuple phases not None, bint wraps=False, const int64_t[::1] order_K=None):
-    """A search over the rows in some phases, one phase after the other: ascending, or in the order given."""
+    """Return a search over the rows whose node is in one of ``phases`` (such as READY), one phase after the other.
+
+    Within a phase, the rows are in ascending order, or in the order of ``order_K`` if that is given.
+    """
     cdef Search search = Search.__new__(Search)
     cdef Py_ssize_t index, row, size = columns.phase.shape[0] if order_K is None else order_K.shape[0]
     cdef int64_t phase
@@ -118,7 +123,7 @@ def search_in(Rows rows not None, Tally columns not None, tuple phases not None,
     for phase in phases:
         for index in range(size):
             row = order[index] if order else index
-            if <size_t> row < <size_t> row_count and phase_N[row] == phase:
+            if <size_t> row < <size_t> row_count and phase_N[row] == phase:  # the casts also exclude negative rows
                 found[count], open_N[row] = row, 1
                 count += 1
     search.count = count

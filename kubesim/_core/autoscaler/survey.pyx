@@ -1,4 +1,6 @@
-"""One pass over the nodes for Karpenter's disruption loop. The reference is tests/autoscaler/test_survey.py.
+"""Find the nodes that Karpenter's disruption loop may remove, in one pass over all rows (nodes) of the node table.
+
+A node's *cost* is the summed disruption cost of its Pods. The reference implementation is in tests/autoscaler/test_survey.py.
 
 Dimension key: N rows of the node table, G NodePools.
 """
@@ -12,16 +14,19 @@ import numpy as np
 
 
 cdef class Ranking:
-    """The rows by price / (1 + cost), descending, and then ascending. Few Pods move between two loops, so it is kept and repaired."""
+    """The rows sorted by price / (1 + cost), the highest first. On a tie, the lower row comes first.
+
+    Few Pods move between two disruption loops, so the order is kept and repaired with an insertion sort.
+    """
 
     cdef int64_t[::1] row_N
-    cdef double[::1] key_N  # by position
+    cdef double[::1] key_N  # the negated ratio of the row at the same index of ``row_N``
 
     def __init__(self):
         self.row_N, self.key_N = np.zeros(0, np.int64), np.zeros(0)
 
     cdef int update(self, Tally columns) except -1:
-        cdef Py_ssize_t index, place, size = columns.price.shape[0]
+        cdef Py_ssize_t index, position, size = columns.price.shape[0]
         cdef int64_t row
         cdef double key
         if self.row_N.shape[0] != size:
@@ -29,17 +34,17 @@ cdef class Ranking:
         cdef int64_t *rows = &self.row_N[0]
         cdef double *keys = &self.key_N[0]
         for index in range(size):
-            place, row = index, rows[index]
+            position, row = index, rows[index]
             key = columns.price[row] / (-1 - columns.cost[row])
-            while place and (keys[place - 1] > key or (keys[place - 1] == key and rows[place - 1] > row)):
-                rows[place], keys[place] = rows[place - 1], keys[place - 1]
-                place -= 1
-            rows[place], keys[place] = row, key
+            while position and (keys[position - 1] > key or (keys[position - 1] == key and rows[position - 1] > row)):
+                rows[position], keys[position] = rows[position - 1], keys[position - 1]
+                position -= 1
+            rows[position], keys[position] = row, key
         return 0
 
 
 cdef class Survey:
-    """The nodes at one moment.
+    """The candidates for disruption at one moment, and the node counts that disruption budgets need.
 
     Args:
         after_ns_G: Each NodePool's consolidateAfter; ``never_ns`` for never.
@@ -47,46 +52,49 @@ cdef class Survey:
         takes_ready: Whether nodes that are ready can be candidates.
 
     Attributes:
-        empty: The candidates whose Pods cost nothing to move, in the order of the ranking; ``occupied`` are the others.
+        empty: The rows of the candidates whose Pods cost nothing to move, in the order of the ranking.
+        occupied: The rows of the other candidates, in the same order.
         counts: For each NodePool, how many of its nodes are ready, and how many are unready or being removed.
         next_ns: When the next node becomes a candidate, or ``never_ns``.
     """
 
     cdef readonly list empty, occupied, counts
     cdef readonly int64_t next_ns
-    cdef list waiting  # the rows within their consolidateAfter
+    cdef list waiting  # the rows whose consolidateAfter has not elapsed since their Pods last changed
 
     def __init__(
-        self, Tally columns not None, Ranking ranking not None, const int64_t[::1] after_ns_G not None, int64_t never_ns, set planned,
-        bint takes_ready, int64_t now_ns,
+        self, Tally columns not None, Ranking ranking not None, const int64_t[::1] after_ns_G not None, int64_t never_ns,
+        set planned, bint takes_ready, int64_t now_ns,
     ):
         cdef Py_ssize_t index, row, group, group_count = after_ns_G.shape[0]
-        cdef int64_t phase, free_ns, after_ns
+        cdef int64_t phase, eligible_ns, after_ns
         cdef bytearray buffer = bytearray(2 * group_count * sizeof(int64_t))
-        cdef int64_t *counts = <int64_t *> <char *> buffer
+        cdef int64_t *counts = <int64_t *> <char *> buffer  # two per NodePool: ready nodes, and other nodes
         ranking.update(columns)
         self.empty, self.occupied, self.waiting, self.next_ns = [], [], [], never_ns
         for index in range(ranking.row_N.shape[0]):
             row = ranking.row_N[index]
             phase, group = columns.phase[row], columns.group[row]
             after_ns = after_ns_G[group] if 0 <= group < group_count else 0
-            free_ns = columns.changed_ns[row] + after_ns
-            if free_ns > now_ns and after_ns != never_ns:
+            eligible_ns = columns.changed_ns[row] + after_ns
+            if eligible_ns > now_ns and after_ns != never_ns:
                 self.waiting.append(row)
-            if not 0 <= group < group_count or phase < READY:
+            if not 0 <= group < group_count or phase < READY:  # no NodePool, or the node does not exist yet
                 continue
             counts[2 * group + (phase != READY)] += 1
             if phase == DELETING or (phase == READY and not takes_ready) or after_ns == never_ns or (planned and row in planned):
                 continue
-            free_ns = max(free_ns, columns.held_ns[row])
-            if free_ns > now_ns:
-                self.next_ns = min(self.next_ns, free_ns)
+            eligible_ns = max(eligible_ns, columns.held_ns[row])
+            if eligible_ns > now_ns:
+                self.next_ns = min(self.next_ns, eligible_ns)
+            elif columns.cost[row] > 0:
+                self.occupied.append(row)
             else:
-                (self.occupied if columns.cost[row] > 0 else self.empty).append(row)
+                self.empty.append(row)
         self.counts = [(counts[2 * group], counts[2 * group + 1]) for group in range(group_count)]
 
     def settled(self, Search search not None):
-        """A copy of a search, without the nodes that are within their consolidateAfter."""
+        """Return a copy of a search that excludes the nodes whose consolidateAfter has not elapsed."""
         cdef Search other = search.copy()
         for row in self.waiting:
             other.set_open(row, False)

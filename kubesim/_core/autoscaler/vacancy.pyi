@@ -9,7 +9,14 @@ class Choices:
 
 class Vacancy:
     def __init__(
-        self, view: Any, search: Search, everywhere: Search, others: list[Any] | None, choices: Choices, keeps_spot: bool, is_plain: Any
+        self,
+        view: Any,
+        search: Search,
+        everywhere: Search,
+        others: list[Any] | None,
+        choices: Choices,
+        keeps_spot: bool,
+        is_plain: Any,
     ) -> None: ...
     def first_possible(self, rows: list[int], start: int, explained: Container[str] | None) -> int: ...
     def is_possible(self, nodes: list[Any]) -> bool: ...

@@ -1,6 +1,9 @@
-"""Rule out removals that Karpenter's trial would refuse. The reference is ``Consolidation.consolidate``, in tests/autoscaler/test_survey.py.
+"""A fast check that rules out node removals before Karpenter's consolidation simulates them in full. Most such simulations would fail.
 
-Dimension key: C choices of a new node, R resources, L levels, W words.
+The check places the Pods of the removed nodes on the other rows (nodes) by first fit. The Pods that are left over must fit on one
+cheaper replacement node. tests/autoscaler/test_survey.py compares it with ``Consolidation.consolidate``.
+
+Dimension key: C choices for the replacement node, R resources, L levels of free amounts, W 64-bit words of a bit set.
 """
 
 cimport cython
@@ -18,7 +21,7 @@ cdef extern from *:
 
 cdef enum:
     LEVELS = 64
-    NODES_MAX = 128  # of a set
+    NODES_MAX = 128  # the most nodes that can be checked for removal together
 
 
 cdef void *zeros(Py_ssize_t count, Py_ssize_t size) except NULL:
@@ -28,8 +31,8 @@ cdef void *zeros(Py_ssize_t count, Py_ssize_t size) except NULL:
     return memory
 
 
-cdef inline void shift(Rows rows, Py_ssize_t row, Demand demand, int sign) noexcept:
-    """``Rows.take`` for a change that is taken back before anything but a search reads the row."""
+cdef inline void add_usage(Rows rows, Py_ssize_t row, Demand demand, int sign) noexcept:
+    """Add a demand to a row's used resources, or subtract it, without logging the change. Revert it before other code reads the row."""
     cdef Py_ssize_t index
     for index in range(demand.size):
         rows.used_NR[row, demand.columns[index]] += sign * demand.amounts[index]
@@ -37,16 +40,17 @@ cdef inline void shift(Rows rows, Py_ssize_t row, Demand demand, int sign) noexc
 
 
 @cython.final
-cdef class Sieve:
-    """A first fit that skips the rows with too little cpu or memory, 64 at a time. It holds while no row has more free than at first.
+cdef class FirstFitIndex:
+    """An index for first fit that skips rows with too little free cpu or memory, 64 rows at a time.
 
-    For both resources and each of ``LEVELS`` amounts, a bit set has the positions in the search's order with at least that much free.
+    Free amounts are rounded down to one of ``LEVELS`` levels. For each of the two resources and each level, a bit set marks the positions
+    in the search's order that have at least that much free. The index is valid as long as no row has more free than when it was built.
     """
 
     cdef Search order
     cdef uint64_t *bits_2LW
     cdef Py_ssize_t word_count
-    cdef int shifts[2]  # an amount's level is its highest bits
+    cdef int shifts[2]  # for cpu and memory: level = amount >> shift
 
     def __cinit__(self, Search search not None):
         self.order, self.word_count = search, search.count // 64 + 1
@@ -58,6 +62,7 @@ cdef class Sieve:
         PyMem_Free(self.bits_2LW)
 
     cdef void fill(self, Rows rows, Py_ssize_t column) noexcept:
+        """Build the bit sets of one resource column."""
         cdef Py_ssize_t index, row, words = self.word_count
         cdef int64_t free, largest = 0
         cdef uint64_t *bits_LW = self.bits_2LW + column * LEVELS * words
@@ -75,28 +80,34 @@ cdef class Sieve:
         for index in range((LEVELS - 1) * words - 1, -1, -1):
             bits_LW[index] |= bits_LW[index + words]
 
-    cdef inline Py_ssize_t first(self, Search search, Movable pod, Mask mask, list screened) except -2:
-        """The first row that a search over these rows, or over some of them in the same order, would find.
+    cdef inline Py_ssize_t first(self, Search search, Movable pod, Mask mask, list tentative_pods) except -2:
+        """Return the first row of ``search`` on which a Pod fits, or -1. ``search`` may have fewer rows than the index, in the same order.
 
-        ``screened`` are the Pods that were placed before. Without a mask, only amounts decide.
+        ``tentative_pods`` has the Pods that were tentatively placed before. If ``mask`` is None, only resource amounts are checked.
         """
         cdef int64_t cpu = max(pod.cpu, 0) >> self.shifts[0], memory = max(pod.memory, 0) >> self.shifts[1]
         cdef Py_ssize_t row, word, words = self.word_count
         cdef uint64_t bits
-        for word in range(words if cpu < LEVELS and memory < LEVELS else 0):
+        if cpu >= LEVELS or memory >= LEVELS:
+            return -1
+        for word in range(words):
             bits = self.bits_2LW[cpu * words + word] & self.bits_2LW[(LEVELS + memory) * words + word]
             while bits:
                 row = self.order.order_K[64 * word + __builtin_ctzll(bits)]
-                if search.takes(row, mask, pod.demand) and (mask is None or search.has_gpus(row, pod, screened)):
+                if search.fits(row, mask, pod.demand) and (mask is None or search.has_gpus(row, pod, tentative_pods)):
                     return row
                 bits &= bits - 1
         return -1
 
 
 cdef class Choices:
-    """What each choice of a new node has free, by column of the table; their prices, ascending; and their types, as in ``type_N``."""
+    """The nodes that could be launched as a replacement, the cheapest first.
 
-    cdef const int64_t[:, ::1] room_CR
+    ``room_CR`` has their free resources, by column of the node table. ``type_C`` has their instance types, numbered as in
+    ``Columns.type_N``.
+    """
+
+    cdef const int64_t[:, ::1] free_CR
     cdef const double[::1] price_C
     cdef const int64_t[::1] type_C
     cdef readonly Py_ssize_t width
@@ -104,41 +115,43 @@ cdef class Choices:
     def __cinit__(self, room_CR not None, price_C not None, type_C not None):
         if not len(room_CR) == len(price_C) == len(type_C):
             raise ValueError("room_CR: expected a row for each price and type")
-        self.room_CR, self.price_C, self.type_C, self.width = room_CR, price_C, type_C, room_CR.shape[1]
+        self.free_CR, self.price_C, self.type_C, self.width = room_CR, price_C, type_C, room_CR.shape[1]
 
 
 @cython.final
 cdef class Vacancy:
-    """Places Pods as a batch does, the largest first. What is left over of the removed nodes' Pods must fit one cheaper choice.
+    """Checks whether nodes may be removable. It never rules out a removal that would succeed, and each call leaves the rows unchanged.
 
-    If other filters may decide about any of the Pods, only those count as left over that no row has the amounts for.
-    It never rules out a trial that would succeed, and every call leaves the rows as they were.
+    Pods are placed the largest first, as in the full simulation. The check is *exact* if resource amounts and each Pod's mask of allowed
+    rows are all that decide where the Pods fit. Otherwise a Pod counts as left over only if no row has enough free resources for it.
 
     Args:
-        view: The autoscaler's view.
-        search: The rows for the removed nodes' Pods.
-        others: The Pods that take part in every trial, the largest first. They use ``everywhere``, which has all rows of ``search``
-            in the same order. None if one of them is not plain.
-        keeps_spot: No spot node can be replaced.
-        is_plain: Says whether amounts and masks decide about a node's simple Pods; None if they do for all nodes.
+        view: The autoscaler's model of the cluster.
+        search: The rows that may receive the Pods of the removed nodes.
+        everywhere: The rows that may receive ``others``. It must contain all rows of ``search``, in the same order.
+        others: The Pods that every simulation has to place as well, the largest first. None if the check cannot be exact for them.
+        choices: The possible replacement nodes.
+        keeps_spot: Whether to refuse a replacement if all removed nodes are spot nodes.
+        is_plain: A function that returns whether the check can be exact for the Pods of a node. None skips this test.
     """
 
     cdef Search search, everywhere
-    cdef Sieve sieve
+    cdef FirstFitIndex fit_index
     cdef Tally columns
     cdef ChangeLog node_log
     cdef Choices choices
-    cdef dict at
-    cdef list others, taken
+    cdef dict at              # row -> node
+    cdef list others
+    cdef list placed_pods     # the Pods that the current check has placed, which it must remove again
     cdef bint keeps_spot
     cdef object is_plain
-    cdef int64_t *left_R
+    cdef int64_t *leftover_R  # the summed requests of the Pods that fit on no row
     # The set of nodes that is being tried:
     cdef Py_ssize_t node_count
     cdef bint is_exact
     cdef Py_ssize_t rows[NODES_MAX]
-    cdef Py_ssize_t next_pods[NODES_MAX]
-    cdef void *pod_lists[NODES_MAX]  # the nodes keep them alive
+    cdef Py_ssize_t next_pods[NODES_MAX]  # for each node, the index of its next Pod in ``pod_lists``
+    cdef void *pod_lists[NODES_MAX]       # borrowed references to each node's Pods, the largest first
 
     def __cinit__(
         self, view, Search search not None, Search everywhere not None, list others, Choices choices not None, bint keeps_spot,
@@ -148,60 +161,64 @@ cdef class Vacancy:
             raise ValueError("choices: expected a column for each resource")
         self.columns, self.at, self.node_log = view.columns, view.at, view.table.node_log
         self.search, self.everywhere, self.others, self.choices = search, everywhere, others, choices
-        self.keeps_spot, self.is_plain, self.sieve, self.taken = keeps_spot, is_plain, Sieve(everywhere), []
-        self.left_R = <int64_t *> zeros(choices.width, sizeof(int64_t))
+        self.keeps_spot, self.is_plain, self.fit_index, self.placed_pods = keeps_spot, is_plain, FirstFitIndex(everywhere), []
+        self.leftover_R = <int64_t *> zeros(choices.width, sizeof(int64_t))
 
     def __dealloc__(self):
-        PyMem_Free(self.left_R)
+        PyMem_Free(self.leftover_R)
 
     def first_possible(self, list rows not None, Py_ssize_t start, explained):
-        """The index from ``start`` on of the first row that may be removable alone, or their number.
+        """Return the index of the first of ``rows``, from ``start`` on, whose node may be removable alone; ``len(rows)`` if there is none.
 
-        A node whose name is not in ``explained`` counts as such, unless that is None.
+        Unless ``explained`` is None, a node whose name is not in it is returned without a check.
         """
         cdef Py_ssize_t index
         cdef Host node
         for index in range(start, len(rows)):
-            node, self.node_count, self.is_exact = <Host?> self.at[rows[index]], 0, self.others is not None
+            node = <Host?> self.at[rows[index]]
+            self.node_count = 0
+            self.is_exact = self.others is not None
             self.add(node)
-            if (explained is not None and node.name not in explained) or self.tries():
+            if (explained is not None and node.name not in explained) or self.check_removal():
                 return index
         return len(rows)
 
     def is_possible(self, list nodes not None):
-        """Whether these nodes may be removable together."""
+        """Return whether these nodes may be removable together."""
         if len(nodes) > NODES_MAX:
             raise ValueError(f"nodes: at most {NODES_MAX}, got {len(nodes)}")
         self.node_count, self.is_exact = 0, self.others is not None
         for node in nodes:
             self.add(<Host?> node)
-        return self.tries()
+        return self.check_removal()
 
     cdef int add(self, Host node) except -1:
-        if self.is_exact and (self.columns.intricate_count[node.row] or (self.is_plain is not None and not self.is_plain(node))):
+        """Add a node to the set that is being checked."""
+        if self.is_exact and (self.columns.non_simple_count[node.row] or (self.is_plain is not None and not self.is_plain(node))):
             self.is_exact = False
         pods = node.largest_first()
         self.rows[self.node_count], self.next_pods[self.node_count], self.pod_lists[self.node_count] = node.row, 0, <void *> pods
         self.node_count += 1
         return 0
 
-    cdef bint tries(self) except -1:
-        cdef char flags[NODES_MAX]
+    cdef bint check_removal(self) except -1:
+        """Exclude the set's nodes from both searches, try to place their Pods, and undo all changes. Return whether the Pods fit."""
+        cdef char flags[NODES_MAX]  # whether each row was included: bit 0 in ``search``, bit 1 in ``everywhere``
         cdef Py_ssize_t index
         cdef Movable pod
         for index in range(self.node_count):
             flags[index] = self.search.set_open(self.rows[index], False) + 2 * self.everywhere.set_open(self.rows[index], False)
         try:
-            return self.place()
+            return self.place_all()
         finally:
-            for pod in self.taken:
-                shift(self.search.rows, pod.screened_row, pod.demand, -1)
-            del self.taken[:]
+            for pod in self.placed_pods:
+                add_usage(self.search.rows, pod.tentative_row, pod.demand, -1)
+            del self.placed_pods[:]
             for index in range(self.node_count - 1, -1, -1):
                 self.search.open_N[self.rows[index]], self.everywhere.open_N[self.rows[index]] = flags[index] & 1, flags[index] >> 1
 
     cdef Movable next_pod(self):
-        """The largest Pod of the set that was not yet returned, or None."""
+        """Return the largest Pod of the set that was not returned yet, or None."""
         cdef Py_ssize_t index, best = -1
         cdef void *largest = NULL
         cdef void *pod
@@ -215,59 +232,63 @@ cdef class Vacancy:
         self.next_pods[best] += 1
         return <Movable> largest
 
-    cdef bint place(self) except -1:
+    cdef bint place_all(self) except -1:
+        """Place the set's Pods. Return False if one needs a node that is not ready yet, or if no replacement fits those left over."""
         cdef Movable pod = self.next_pod()
         cdef Py_ssize_t index, row, other = 0
         for index in range(self.choices.width):
-            self.left_R[index] = 0
+            self.leftover_R[index] = 0
         while pod is not None:
             while self.is_exact and other < len(self.others) and (<Movable?> self.others[other]).is_before(pod):
-                self.take(self.everywhere, self.others[other])
+                self.place_pod(self.everywhere, self.others[other])
                 other += 1
-            row = self.take(self.search, pod) if self.is_exact else self.sieve.first(self.search, pod, None, None)
+            row = self.place_pod(self.search, pod) if self.is_exact else self.fit_index.first(self.search, pod, None, None)
             if self.is_exact and row >= 0 and self.columns.phase[row] == UPCOMING:
                 return False
             if row < 0:
                 for index in range(pod.demand.size):
-                    self.left_R[pod.demand.columns[index]] += pod.demand.amounts[index]
-                if not self.has_choice():
+                    self.leftover_R[pod.demand.columns[index]] += pod.demand.amounts[index]
+                if not self.has_replacement():
                     return False
             pod = self.next_pod()
         return True
 
-    cdef Py_ssize_t take(self, Search search, Movable pod) except -2:
+    cdef Py_ssize_t place_pod(self, Search search, Movable pod) except -2:
+        """Tentatively place a Pod on the first row of a search on which it fits. Return that row, or -1."""
         if pod.mask is None:
             raise ValueError("pods: each needs a mask")
         if pod.mask.position != self.node_log.end:
             pod.mask.refresh()
-        cdef Py_ssize_t row = self.sieve.first(search, pod, pod.mask, self.taken)
+        cdef Py_ssize_t row = self.fit_index.first(search, pod, pod.mask, self.placed_pods)
         if row >= 0:
-            shift(search.rows, row, pod.demand, 1)
-            pod.screened_row = row
-            self.taken.append(pod)
+            add_usage(search.rows, row, pod.demand, 1)
+            pod.tentative_row = row
+            self.placed_pods.append(pod)
         return row
 
-    cdef bint has_choice(self) noexcept:
-        """Whether a choice holds what is left over, costs less than the set, and less than each node of its own type."""
+    cdef bint has_replacement(self) noexcept:
+        """Return whether some replacement fits the leftover Pods, and is cheaper than the set and than its nodes of the same type."""
         cdef Py_ssize_t choice, column, index
         cdef double price = 0
         cdef bint is_all_spot = self.keeps_spot
         for index in range(self.node_count):
             price += self.columns.price[self.rows[index]]
             is_all_spot &= self.columns.is_spot[self.rows[index]]
-        for choice in range(0 if is_all_spot else self.choices.price_C.shape[0]):
+        if is_all_spot:
+            return False
+        for choice in range(self.choices.price_C.shape[0]):
             if self.choices.price_C[choice] >= price:
                 break
             for column in range(self.choices.width):
-                if self.left_R[column] > max(self.choices.room_CR[choice, column], 0):
+                if self.leftover_R[column] > max(self.choices.free_CR[choice, column], 0):
                     break
             else:
-                if not self.has_equal(choice):
+                if not self.has_same_type(choice):
                     return True
         return False
 
-    cdef bint has_equal(self, Py_ssize_t choice) noexcept:
-        """Whether a node of the set has the type of a choice, and costs no more."""
+    cdef bint has_same_type(self, Py_ssize_t choice) noexcept:
+        """Return whether a node of the set has the same instance type as a replacement, and costs no more than it."""
         cdef Py_ssize_t index, row
         for index in range(self.node_count):
             row = self.rows[index]
