@@ -13,7 +13,9 @@ from kubesim.controllers.contract import Controller
 
 @cache
 def _factories(for_clients: bool, for_cloud: bool) -> list[Any]:
-    modules = [importlib.import_module(f"{__name__}.{name}") for name in sorted(found.name for found in pkgutil.iter_modules(__path__))]
+    """Import every module of this package and return its ``CONTROLLER`` factories, filtered as ``all_controllers`` describes."""
+    module_names = sorted(module.name for module in pkgutil.iter_modules(__path__))
+    modules = [importlib.import_module(f"{__name__}.{name}") for name in module_names]
     factories = [module.CONTROLLER for module in modules if hasattr(module, "CONTROLLER")]
     return [each for each in factories if (for_clients or not each.is_for_clients) and (for_cloud or not each.is_for_cloud)]
 

@@ -27,7 +27,7 @@ POLICIES = "validatingadmissionpolicies.admissionregistration.k8s.io"
 TYPES_MAX = 10
 
 
-class Type(NamedTuple):
+class GroupVersionKind(NamedTuple):
     """A group, version and kind."""
 
     group: str
@@ -54,8 +54,11 @@ class AdmissionPolicyStatusController(ControllerBase):
         generation = policy["metadata"].get("generation", 0)
         if generation <= (policy.get("status") or {}).get("observedGeneration", 0):
             return DONE
-        found = [*warnings(policy["spec"], view, now_ns)]
-        status = {"observedGeneration": generation, "typeChecking": {"expressionWarnings": found} if found else {}}
+        expression_warnings = [*warnings(policy["spec"], view, now_ns)]
+        status = {
+            "observedGeneration": generation,
+            "typeChecking": {"expressionWarnings": expression_warnings} if expression_warnings else {},
+        }
         body = {"apiVersion": policy["apiVersion"], "kind": policy["kind"], "metadata": {"name": key}, "status": status}
         request = patch(POLICIES, "", key, body, "apply", "status", fieldManager=self.name, force=True)
         return Result([Burst([request], expected=("NotFound",))])
@@ -63,21 +66,22 @@ class AdmissionPolicyStatusController(ControllerBase):
 
 def warnings(spec: Object, view: View, now_ns: int) -> Iterator[Object]:
     """Yield an ExpressionWarning for each expression that fails to type-check against a matched type."""
-    params = _declared(_param_type(spec["paramKind"]), view, now_ns) if spec.get("paramKind") else None
-    checked = {}
+    params = _cel_type(_param_type(spec["paramKind"]), view, now_ns) if spec.get("paramKind") else None
+    environments = {}
     for type_ in types_of(spec, view):
-        found = _declared(type_, view, now_ns)
-        if found is not None:
-            types = {"object": found, "oldObject": found} | ({"params": params} if params is not None else {})
-            checked[type_] = _environment(spec, types)
+        object_type = _cel_type(type_, view, now_ns)
+        if object_type is not None:
+            types = {"object": object_type, "oldObject": object_type} | ({"params": params} if params is not None else {})
+            environments[type_] = _environment(spec, types)
     for index, validation in enumerate(spec.get("validations") or ()):
         for name in ("expression", "messageExpression"):
-            wrong = [*_problems(validation.get(name) or "", checked)]
-            if wrong:
-                yield {"fieldRef": f"spec.validations[{index}].{name}", "warning": "\n".join(wrong)}
+            errors = [*_type_errors(validation.get(name) or "", environments)]
+            if errors:
+                yield {"fieldRef": f"spec.validations[{index}].{name}", "warning": "\n".join(errors)}
 
 
 def _environment(spec: Object, types: Mapping[str, Declared]) -> Environment:
+    """Build the CEL environment for the given types, with the policy's variables declared."""
     environment = Environment(spec.get("paramKind") is not None, has_variables=True, types=types)
     for variable in spec.get("variables") or ():
         try:
@@ -87,8 +91,11 @@ def _environment(spec: Object, types: Mapping[str, Declared]) -> Environment:
     return environment
 
 
-def _problems(expression: str, checked: Mapping[Type, Environment]) -> Iterator[str]:
-    for type_, environment in checked.items() if expression else ():
+def _type_errors(expression: str, environments: Mapping[GroupVersionKind, Environment]) -> Iterator[str]:
+    """Yield an error message for each type against which the expression does not type-check."""
+    if not expression:
+        return
+    for type_, environment in environments.items():
         try:
             environment.check(expression)
         except CompileError as error:
@@ -98,74 +105,74 @@ def _problems(expression: str, checked: Mapping[Type, Environment]) -> Iterator[
 # -- types --
 
 
-def types_of(spec: Object, view: View) -> list[Type]:
+def types_of(spec: Object, view: View) -> list[GroupVersionKind]:
     """The types that the rules of a policy name without wildcards, sorted."""
-    found: set[Type] = set()
+    types: set[GroupVersionKind] = set()
     for rule in (spec.get("matchConstraints") or {}).get("resourceRules") or ():
         groups, versions = sorted(rule.get("apiGroups") or ()), sorted(rule.get("apiVersions") or ())
         if any("*" in each for each in (*groups, *versions)):
             continue
         resources = sorted(each for each in rule.get("resources") or () if "*" not in each and "/" not in each)
-        named = [
+        matched_types = [
             type_ for group in groups for version in versions for resource in resources for type_ in _kinds(group, version, resource, view)
         ]
-        found.update(named[:TYPES_MAX])
-        if len(named) >= TYPES_MAX:
+        types.update(matched_types[:TYPES_MAX])
+        if len(matched_types) >= TYPES_MAX:
             break
-    return sorted(found)
+    return sorted(types)
 
 
 @cache
-def _built_in() -> Mapping[tuple[str, str], tuple[Type, ...]]:
+def _built_in_types() -> Mapping[tuple[str, str], tuple[GroupVersionKind, ...]]:
     """Return the built-in types by (version, resource name)."""
-    found: dict[tuple[str, str], tuple[Type, ...]] = {}
+    by_resource: dict[tuple[str, str], tuple[GroupVersionKind, ...]] = {}
     for row in resource_table()["resources"]:
         for name in {row["plural"]: None, row["singular"]: None}:
             key = (row["version"], name)
-            found[key] = (*found.get(key, ()), Type(row["group"], row["version"], row["kind"]))
-    return found
+            by_resource[key] = (*by_resource.get(key, ()), GroupVersionKind(row["group"], row["version"], row["kind"]))
+    return by_resource
 
 
-def _kinds(group: str, version: str, resource: str, view: View) -> Iterator[Type]:
+def _kinds(group: str, version: str, resource: str, view: View) -> Iterator[GroupVersionKind]:
     """Yield the kinds of a resource, as a RESTMapper does: an empty group matches any group."""
-    for type_ in _built_in().get((version, resource), ()):
+    for type_ in _built_in_types().get((version, resource), ()):
         if group in ("", type_.group):
             yield type_
     for definition in view.list(DEFINITIONS):
         spec = definition["spec"]
         names = spec["names"]
-        if group in ("", spec["group"]) and resource in (names["plural"], names.get("singular")) and _version(definition, version):
-            yield Type(spec["group"], version, names["kind"])
+        if group in ("", spec["group"]) and resource in (names["plural"], names.get("singular")) and _served_version(definition, version):
+            yield GroupVersionKind(spec["group"], version, names["kind"])
 
 
-def _version(definition: Object, name: str) -> Object | None:
+def _served_version(definition: Object, name: str) -> Object | None:
     """Return the named version of a CRD if the CRD is established and serves it."""
     if not conditions.is_true(definition, "Established"):
         return None
     return next((each for each in definition["spec"]["versions"] if each["name"] == name and each.get("served")), None)
 
 
-def _param_type(kind: Object) -> Type:
+def _param_type(kind: Object) -> GroupVersionKind:
     group, _, version = kind["apiVersion"].rpartition("/")
-    return Type(group, version, kind["kind"])
+    return GroupVersionKind(group, version, kind["kind"])
 
 
-def _declared(type_: Type, view: View, now_ns: int) -> Declared | None:
+def _cel_type(type_: GroupVersionKind, view: View, now_ns: int) -> Declared | None:
     """Return the CEL type of a kind, or None without a schema. As upstream, the type name ends with the clock's nanoseconds."""
     name = schema.name_of(*type_)
-    given = structural(name) if name is not None else _custom(type_, view)
-    return declared(given, f"{type_.kind}{now_ns % SECOND}") if given is not None else None
+    openapi_schema = structural(name) if name is not None else _custom_resource_schema(type_, view)
+    return declared(openapi_schema, f"{type_.kind}{now_ns % SECOND}") if openapi_schema is not None else None
 
 
-def _custom(type_: Type, view: View) -> Object | None:
+def _custom_resource_schema(type_: GroupVersionKind, view: View) -> Object | None:
     """The schema of a custom resource, as it is published."""
     for definition in view.list(DEFINITIONS):
         if (definition["spec"]["group"], definition["spec"]["names"]["kind"]) == (type_.group, type_.kind):
-            version = _version(definition, type_.version)
-            given = ((version or {}).get("schema") or {}).get("openAPIV3Schema")
-            if given is not None:
+            version = _served_version(definition, type_.version)
+            openapi_schema = ((version or {}).get("schema") or {}).get("openAPIV3Schema")
+            if openapi_schema is not None:
                 root = {"apiVersion": TEXT, "kind": TEXT, "metadata": structural(METADATA)}
-                return {**given, "properties": {**(given.get("properties") or {}), **root}}
+                return {**openapi_schema, "properties": {**(openapi_schema.get("properties") or {}), **root}}
     return None
 
 

@@ -20,9 +20,13 @@ from kubesim.controllers.volume import CLAIMS, VOLUMES, claims_of_pod
 from kubesim.kernel.time import MINUTE
 from kubesim.types import Object
 
-POD, ATTACHMENT, NODE, NEWS = "pod ", "attachment ", "node ", "news "
+# The prefix of a work queue key selects the task.
+POD = "pod "  # attach a Pod's volumes
+ATTACHMENT = "attachment "  # detach a volume if it is unused
+NODE = "node "  # update a node's ``status.volumesAttached``
+ATTACH_RESULT = "news "  # record Events about the result of an attachment
 UNMOUNT_NS_MAX = 6 * MINUTE
-EXCLUSIVE = frozenset(("ReadWriteOnce", "ReadWriteOncePod"))
+SINGLE_NODE_MODES = frozenset(("ReadWriteOnce", "ReadWriteOncePod"))
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
@@ -34,7 +38,7 @@ def needs_volumes(pod: Object) -> bool:
 
 @only_for("volumes")
 @looks_at("spec.volumes", "spec.nodeName", "status.phase")
-def by_node(pod: Object) -> tuple[str, ...]:
+def node_needing_volumes(pod: Object) -> tuple[str, ...]:
     """Index function: the node of a Pod that uses PVCs or inline CSI volumes."""
     if not needs_volumes(pod) or not (claims_of_pod(pod) or any(csi_volume(volume) for volume in pod["spec"]["volumes"])):
         return ()
@@ -42,7 +46,7 @@ def by_node(pod: Object) -> tuple[str, ...]:
 
 
 @looks_at("spec")
-def attachments_of_node(attachment: Object) -> tuple[str, ...]:
+def node_of_attachment(attachment: Object) -> tuple[str, ...]:
     """Index function: the node of an attachment."""
     return (attachment["spec"]["nodeName"],)
 
@@ -51,12 +55,13 @@ def attachments_of_node(attachment: Object) -> tuple[str, ...]:
 @looks_at("spec.nodeName", "status.phase")
 def pod_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Pod when it starts to need its volumes, and its node's attachments when it stops."""
-    if not (new if new is not None else old or {})["spec"].get("volumes"):  # a Pod's volumes are immutable
+    pod = new if new is not None else old or {}
+    if not pod["spec"].get("volumes"):  # a Pod's volumes are immutable
         return ()
     keys: list[str] = []
-    if new is not None and by_node(new) and (old is None or not by_node(old)):
+    if new is not None and node_needing_volumes(new) and (old is None or not node_needing_volumes(old)):
         keys.append(f"{POD}{key_of(new)}")
-    if old is not None and by_node(old) and (new is None or not by_node(new)):
+    if old is not None and node_needing_volumes(old) and (new is None or not node_needing_volumes(new)):
         attachments = view.indexed(ATTACHMENTS, "node", old["spec"]["nodeName"])
         keys += [f"{ATTACHMENT}{name}" for name in attachments]
     return keys
@@ -83,7 +88,7 @@ def attachment_to_keys(view: View, old: Object | None, new: Object | None) -> It
     if old is None:
         keys.append(f"{ATTACHMENT}{new['metadata']['name']}")  # it may already be unused
     elif (new.get("status") or {}) != (old.get("status") or {}):
-        keys.append(f"{NEWS}{new['metadata']['name']}")
+        keys.append(f"{ATTACH_RESULT}{new['metadata']['name']}")
     return keys
 
 
@@ -118,8 +123,8 @@ class AttachDetachController(ControllerBase):
         "nodes": node_to_attachments,
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
-        "pods": {"claim": claims_of_pod, "volumes-on-node": by_node},
-        ATTACHMENTS: {"node": attachments_of_node, "volume": volume_of_attachment},
+        "pods": {"claim": claims_of_pod, "volumes-on-node": node_needing_volumes},
+        ATTACHMENTS: {"node": node_of_attachment, "volume": volume_of_attachment},
     }
 
     def __init__(self) -> None:
@@ -130,11 +135,11 @@ class AttachDetachController(ControllerBase):
         if key.startswith(ATTACHMENT):
             return self._detach(key.removeprefix(ATTACHMENT), view, now_ns)
         if key.startswith(NODE):
-            return _report(key.removeprefix(NODE), view)
-        if key.startswith(NEWS):
-            return Result(_tell(key.removeprefix(NEWS), view))
+            return _sync_node_status(key.removeprefix(NODE), view)
+        if key.startswith(ATTACH_RESULT):
+            return Result(_attach_result_events(key.removeprefix(ATTACH_RESULT), view))
         pod = view.get("pods", key.removeprefix(POD))
-        if pod is None or not by_node(pod):
+        if pod is None or not node_needing_volumes(pod):
             return DONE
         requests: list[Request] = []
         events: list[Intent] = []
@@ -143,9 +148,9 @@ class AttachDetachController(ControllerBase):
             name = attachment_name(volume, node)
             if view.get(ATTACHMENTS, name) is not None:
                 continue
-            why = _taken(source.get("persistentVolumeName", ""), pod, view)
-            if why:
-                text = f'Multi-Attach error for volume "{source["persistentVolumeName"]}" {why}'
+            error_message = _multi_attach_error(source.get("persistentVolumeName", ""), pod, view)
+            if error_message:
+                text = f'Multi-Attach error for volume "{source["persistentVolumeName"]}" {error_message}'
                 events.append(EventIntent(pod, "Warning", "FailedAttachVolume", text))
             else:
                 requests.append(create(ATTACHMENTS, "", new_attachment(name, volume, source, node)))
@@ -153,7 +158,7 @@ class AttachDetachController(ControllerBase):
 
     def _detach(self, name: str, view: View, now_ns: int) -> Result:
         attachment = view.get(ATTACHMENTS, name)
-        if attachment is None or attachment["metadata"].get("deletionTimestamp") or _users(attachment, view):
+        if attachment is None or attachment["metadata"].get("deletionTimestamp") or _pods_using(attachment, view):
             self._unused_since.pop(name, None)
             return DONE
         if not name.startswith("csi-"):  # not named by ``attachment_name``: another client manages it
@@ -169,7 +174,7 @@ class AttachDetachController(ControllerBase):
         return Result([delete(ATTACHMENTS, "", name)])
 
 
-def _users(attachment: Object, view: View) -> list[Object]:
+def _pods_using(attachment: Object, view: View) -> list[Object]:
     """The Pods on its node that use the volume of an attachment."""
     name, node = attachment["metadata"]["name"], attachment["spec"]["nodeName"]
     pods = view.indexed("pods", "volumes-on-node", node).values()
@@ -180,32 +185,33 @@ def _volume_name(attachment: Object, view: View) -> str:
     """Return the unique name under which a node's status lists the attachment's volume."""
     source = attachment["spec"]["source"]
     volume = view.get(VOLUMES, source.get("persistentVolumeName") or "")
-    found = csi_volume(volume["spec"] if volume is not None else source.get("inlineVolumeSpec") or {})
-    return unique_name(found or CsiVolume(attachment["spec"]["attacher"], source.get("persistentVolumeName", "")))
+    csi_source = csi_volume(volume["spec"] if volume is not None else source.get("inlineVolumeSpec") or {})
+    return unique_name(csi_source or CsiVolume(attachment["spec"]["attacher"], source.get("persistentVolumeName", "")))
 
 
 def _is_mounted(attachment: Object, node: Object, view: View) -> bool:
+    """Whether the node reports the attachment's volume as in use. A node with the out-of-service taint is assumed not to use it."""
     if any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ()):
         return False
     return _volume_name(attachment, view) in ((node.get("status") or {}).get("volumesInUse") or ())
 
 
-def _taken(name: str, pod: Object, view: View) -> str:
+def _multi_attach_error(name: str, pod: Object, view: View) -> str:
     """Return the Multi-Attach error if a single-node volume is attached to another node than the Pod's, else ""."""
     volume = view.get(VOLUMES, name) if name else None
-    if volume is None or not {*(volume["spec"].get("accessModes") or ())} <= EXCLUSIVE:
+    if volume is None or not {*(volume["spec"].get("accessModes") or ())} <= SINGLE_NODE_MODES:
         return ""
     others = [each for each in view.indexed(ATTACHMENTS, "volume", name).values() if each["spec"]["nodeName"] != pod["spec"]["nodeName"]]
     if not others:
         return ""
     namespace = pod["metadata"]["namespace"]
-    users = [user["metadata"]["name"] for each in others for user in _users(each, view) if user["metadata"]["namespace"] == namespace]
+    users = [user["metadata"]["name"] for each in others for user in _pods_using(each, view) if user["metadata"]["namespace"] == namespace]
     if users:
         return f"Volume is already used by pod(s) {', '.join(users)}"
     return "Volume is already exclusively attached to one node and can't be attached to another"
 
 
-def _tell(name: str, view: View) -> list[Intent]:
+def _attach_result_events(name: str, view: View) -> list[Intent]:
     """Return Events that report the result of an attachment to the Pods that use it."""
     attachment = view.get(ATTACHMENTS, name)
     if attachment is None:
@@ -213,42 +219,44 @@ def _tell(name: str, view: View) -> list[Intent]:
     status = attachment.get("status") or {}
     volume = attachment["spec"]["source"].get("persistentVolumeName") or _volume_name(attachment, view).partition("^")[2]
     if status.get("attached"):
-        text, reason, type_ = f'AttachVolume.Attach succeeded for volume "{volume}" ', "SuccessfulAttachVolume", "Normal"
+        type_, reason = "Normal", "SuccessfulAttachVolume"
+        text = f'AttachVolume.Attach succeeded for volume "{volume}" '
     elif status.get("attachError"):
-        why = status["attachError"].get("message", "")
-        text, reason, type_ = f'AttachVolume.Attach failed for volume "{volume}" : {why}', "FailedAttachVolume", "Warning"
+        error_message = status["attachError"].get("message", "")
+        type_, reason = "Warning", "FailedAttachVolume"
+        text = f'AttachVolume.Attach failed for volume "{volume}" : {error_message}'
     else:
         return []
-    return [EventIntent(pod, type_, reason, text) for pod in _users(attachment, view)]
+    return [EventIntent(pod, type_, reason, text) for pod in _pods_using(attachment, view)]
 
 
-def _report(name: str, view: View) -> Result:
-    """Bring ``status.volumesAttached`` of a node up to date. O(its attachments)."""
+def _sync_node_status(name: str, view: View) -> Result:
+    """Update a node's ``status.volumesAttached``. O(its attachments)."""
     node = view.get("nodes", name)
     if node is None:
         return DONE
     attached = [each for each in view.indexed(ATTACHMENTS, "node", name).values() if (each.get("status") or {}).get("attached")]
-    wanted = [{"name": each, "devicePath": ""} for each in sorted(_volume_name(each, view) for each in attached)]
-    if wanted == ((node.get("status") or {}).get("volumesAttached") or []):
+    volumes_attached = [{"name": each, "devicePath": ""} for each in sorted(_volume_name(each, view) for each in attached)]
+    if volumes_attached == ((node.get("status") or {}).get("volumesAttached") or []):
         return DONE
-    return Result([patch("nodes", "", name, {"status": {"volumesAttached": wanted or None}}, "merge", subresource="status")])
+    return Result([patch("nodes", "", name, {"status": {"volumesAttached": volumes_attached or None}}, "merge", subresource="status")])
 
 
 def volumes_of(pod: Object, view: View) -> list[tuple[Object, CsiVolume]]:
     """Return (VolumeAttachment source, volume) for each CSI volume of a Pod."""
-    found: list[tuple[Object, CsiVolume]] = []
+    volumes: list[tuple[Object, CsiVolume]] = []
     for volume in pod["spec"].get("volumes") or ():
         inline = csi_volume(volume)
         if inline is not None:
-            found.append(({"inlineVolumeSpec": {key: value for key, value in volume.items() if key != "name"}}, inline))
+            volumes.append(({"inlineVolumeSpec": {key: value for key, value in volume.items() if key != "name"}}, inline))
     for key in claims_of_pod(pod):
         claim = view.get(CLAIMS, key)
         name = claim["spec"].get("volumeName") if claim is not None else None
         persistent = view.get(VOLUMES, name) if name else None
         bound = csi_volume(persistent["spec"]) if persistent is not None else None
         if bound is not None and name:
-            found.append(({"persistentVolumeName": name}, bound))
-    return found
+            volumes.append(({"persistentVolumeName": name}, bound))
+    return volumes
 
 
 def new_attachment(name: str, volume: CsiVolume, source: Object, node: str) -> Object:

@@ -1,6 +1,7 @@
-"""An incrementally updated index of the Pods that each PodDisruptionBudget (PDB) selects, with their health and controllers.
+"""An index of the Pods that each PodDisruptionBudget (PDB) selects, with their health and their controllers.
 
-A Pod that matches several PDBs is a member of all, but as upstream its changes enqueue only the first.
+The disruption controller reads it instead of scanning Pods, and informer events keep it up to date. A Pod that matches several PDBs is a
+member of all of them, but as upstream its changes enqueue only the first.
 """
 
 from kubesim._core.support.members import state_of
@@ -17,7 +18,7 @@ BUDGETS = "poddisruptionbudgets.policy"
 
 
 class Members:
-    """The Pods of one budget, by key."""
+    """The Pods that one PDB selects, by Pod key."""
 
     __slots__ = ("by_owner", "healthy", "owners")
 
@@ -48,9 +49,11 @@ class Members:
 
 
 class BudgetMembers:
-    """The Pods of every PDB.
+    """The Pods of every PDB, in ``members`` by PDB key.
 
-    ``members`` is keyed by PDB. ``touched`` holds the PDBs that the latest Pod event affected, which the BUDGET_MEMBERS flag signals.
+    ``touched`` lists the PDBs that the latest Pod event affected. If there are any, the event gets the BUDGET_MEMBERS flag, which triggers
+    the
+    disruption controller's event handler.
     """
 
     __slots__ = ("_budgets_of", "_caches", "_pods", "_selectors", "members", "touched")
@@ -71,35 +74,37 @@ class BudgetMembers:
 
     def on_budget(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a PDB's creation, deletion or new selector. A null selector matches nothing. O(Pods selected before or after)."""
-        before, after = (((budget or {}).get("spec") or {}).get("selector") for budget in (old, new))
-        if old is not None and new is not None and before == after:
+        old_selector = ((old or {}).get("spec") or {}).get("selector")
+        new_selector = ((new or {}).get("spec") or {}).get("selector")
+        if old is not None and new is not None and old_selector == new_selector:
             return
         namespace = key.partition("/")[0]
         pods = {pod: self._pods.objects[pod] for pod in self.members.setdefault(key, Members()).owners}
         self._selectors.remove(key)
-        if after is not None:
-            selector = from_object(after)
+        if new_selector is not None:
+            selector = from_object(new_selector)
             self._selectors.set(key, selector, (namespace,))
             pods.update(self._caches.selected("pods", namespace, selector))
         for pod_key, pod in pods.items():
-            self._place(pod_key, pod, self._selectors.selecting(namespace, labels_of(pod)))
+            self._set_memberships(pod_key, pod, self._selectors.selecting(namespace, labels_of(pod)))
         if new is None:
             del self.members[key]
 
     @looks_at("metadata.labels", "metadata.ownerReferences", "metadata.deletionTimestamp", "status.phase", "status.conditions")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod event. O(1) unless its labels changed."""
-        before = self.budgets_of(key)
+        old_budgets = self.budgets_of(key)
         if old is not None and new is not None and labels_of(old) is labels_of(new):
-            self._place(key, new, before)
-            self.touched = before if before and state_of(old) != state_of(new) else ()
+            self._set_memberships(key, new, old_budgets)
+            self.touched = old_budgets if old_budgets and state_of(old) != state_of(new) else ()
         else:
-            self._place(key, new or {}, () if new is None else self._selectors.selecting(key.partition("/")[0], labels_of(new)))
-            self.touched = self.budgets_of(key) or before
+            budgets = () if new is None else self._selectors.selecting(key.partition("/")[0], labels_of(new))
+            self._set_memberships(key, new or {}, budgets)
+            self.touched = self.budgets_of(key) or old_budgets
         if self.touched:
             self._pods.changed |= BUDGET_MEMBERS
 
-    def _place(self, key: str, pod: Object, budgets: tuple[str, ...]) -> None:
+    def _set_memberships(self, key: str, pod: Object, budgets: tuple[str, ...]) -> None:
         """Make a Pod a member of exactly these PDBs."""
         for budget in self._budgets_of.pop(key, ()):
             if budget not in budgets:

@@ -24,17 +24,17 @@ class CertificateApprover(CertificateController):
             return DONE
         spec = request["spec"]
         try:
-            requested = self.authority.read(spec["request"])
+            subject = self.authority.read(spec["request"])
         except ValueError:
             return DONE
-        if kubelet_problem(requested, spec.get("usages") or (), "client auth"):
+        if kubelet_problem(subject, spec.get("usages") or (), "client auth"):
             return DONE
-        kinds = [("nodeclient", "kubelet client certificate")]
-        if spec.get("username") == requested.common_name:
-            kinds.insert(0, ("selfnodeclient", "self kubelet client certificate"))
-        for subresource, what in kinds:
+        candidates = [("nodeclient", "kubelet client certificate")]
+        if spec.get("username") == subject.common_name:
+            candidates.insert(0, ("selfnodeclient", "self kubelet client certificate"))
+        for subresource, description in candidates:
             if self.authority.allows(spec, subresource):
-                message = f"Auto approving {what} after SubjectAccessReview."
+                message = f"Auto approving {description} after SubjectAccessReview."
                 now = format_time(now_ns)
                 condition = {"type": "Approved", "status": "True", "reason": "AutoApproved", "message": message}
                 condition |= {"lastUpdateTime": now, "lastTransitionTime": now}

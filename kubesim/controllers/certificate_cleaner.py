@@ -11,7 +11,7 @@ from kubesim.controllers.contract import DONE, Result, View
 from kubesim.kernel.time import HOUR, parse_time
 from kubesim.types import Object
 
-DECIDED_NS, PENDING_NS = HOUR, 24 * HOUR
+DECIDED_TTL_NS, PENDING_TTL_NS = HOUR, 24 * HOUR
 
 
 class CertificateCleaner(CertificateController):
@@ -24,27 +24,27 @@ class CertificateCleaner(CertificateController):
         request = view.get(REQUESTS, key)
         if request is None:
             return DONE
-        end_ns = self._end_ns(request)
-        if end_ns is None:
+        expiry_ns = self._expiry_ns(request)
+        if expiry_ns is None:
             return DONE
-        if end_ns < now_ns:
+        if expiry_ns < now_ns:
             return Result([delete(REQUESTS, "", key)])
-        return Result(requeue_after_ns=end_ns + 1 - now_ns)
+        return Result(requeue_after_ns=expiry_ns + 1 - now_ns)
 
-    def _end_ns(self, request: Object) -> int | None:
+    def _expiry_ns(self, request: Object) -> int | None:
         """Return when a CSR expires, or None if it never does (approved but not issued)."""
         status = request.get("status") or {}
         conditions = status.get("conditions") or ()
         if not conditions:
-            return parse_time(request["metadata"]["creationTimestamp"]) + PENDING_NS
+            return parse_time(request["metadata"]["creationTimestamp"]) + PENDING_TTL_NS
         certificate = status.get("certificate")
-        ends = []
+        expiry_times = []
         for condition in conditions:
             if condition["type"] in ("Denied", "Failed") or (condition["type"] == "Approved" and certificate):
-                ends.append(parse_time(condition["lastUpdateTime"]) + DECIDED_NS)
+                expiry_times.append(parse_time(condition["lastUpdateTime"]) + DECIDED_TTL_NS)
         if certificate and self.authority is not None:
-            ends.append(self.authority.expires_ns(certificate))
-        return min(ends, default=None)
+            expiry_times.append(self.authority.expires_ns(certificate))
+        return min(expiry_times, default=None)
 
 
 CONTROLLER = CertificateCleaner

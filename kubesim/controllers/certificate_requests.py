@@ -66,20 +66,20 @@ def has_condition(request: Object, type_: str) -> bool:
     return any(each["type"] == type_ and each.get("status", "True") != "False" for each in conditions)
 
 
-def kubelet_problem(requested: Requested, usages: Collection[str], purpose: str) -> str:
+def kubelet_problem(subject: Requested, usages: Collection[str], purpose: str) -> str:
     """Validate a kubelet CSR for ``client auth`` or ``server auth``. Return the error, or "" if it is valid."""
     is_client = purpose == "client auth"
-    if list(requested.organizations) != ["system:nodes"]:
+    if list(subject.organizations) != ["system:nodes"]:
         return "subject organization is not system:nodes"
-    if not is_client and not (requested.dns_names or requested.addresses):
+    if not is_client and not (subject.dns_names or subject.addresses):
         return "DNS or IP subjectAltName is required"
-    names = [("Email", requested.emails), ("URI", requested.uris)]
+    forbidden_names = [("Email", subject.emails), ("URI", subject.uris)]
     if is_client:
-        names = [("DNS", requested.dns_names), ("Email", requested.emails), ("IP", requested.addresses), ("URI", requested.uris)]
-    for kind, found in names:
-        if found:
+        forbidden_names = [("DNS", subject.dns_names), ("Email", subject.emails), ("IP", subject.addresses), ("URI", subject.uris)]
+    for kind, values in forbidden_names:
+        if values:
             return f"{kind} subjectAltNames are not allowed"
-    if not requested.common_name.startswith("system:node:"):
+    if not subject.common_name.startswith("system:node:"):
         return "subject common name does not begin with system:node:"
     if {*usages} - {"key encipherment"} != {"digital signature", purpose}:
         return f"usages did not match {' '.join(sorted(('digital signature', 'key encipherment', purpose))).join('[]')}"

@@ -41,27 +41,27 @@ class CertificateSigner(CertificateController):
         spec = request["spec"]
         usages = spec.get("usages") or ()
         try:
-            problem = _problem(spec["signerName"], self.authority.read(spec["request"]), usages)
+            problem = _validation_error(spec["signerName"], self.authority.read(spec["request"]), usages)
         except ValueError:
             return DONE  # upstream retries forever
         if problem:
             now = format_time(now_ns)
-            failed = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": problem}
-            failed |= {"lastUpdateTime": now, "lastTransitionTime": now}
-            new = {**status, "conditions": [*status["conditions"], failed]}
+            failed_condition = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": problem}
+            failed_condition |= {"lastUpdateTime": now, "lastTransitionTime": now}
+            new_status = {**status, "conditions": [*status["conditions"], failed_condition]}
         else:
             seconds = spec.get("expirationSeconds")
             duration_ns = DURATION_NS_MAX if seconds is None else min(max(seconds * SECOND, DURATION_NS_MIN), DURATION_NS_MAX)
-            new = {**status, "certificate": self.authority.sign(spec["request"], usages, duration_ns, now_ns)}
-        return Result([update(REQUESTS, {**request, "status": new}, "status")])
+            new_status = {**status, "certificate": self.authority.sign(spec["request"], usages, duration_ns, now_ns)}
+        return Result([update(REQUESTS, {**request, "status": new_status}, "status")])
 
 
-def _problem(signer: str, requested: Requested, usages: Collection[str]) -> str:
+def _validation_error(signer: str, subject: Requested, usages: Collection[str]) -> str:
     """Return why the signer rejects a CSR, or "". The legacy signer accepts everything."""
     if signer == KUBELET_SERVING:
-        return kubelet_problem(requested, usages, "server auth")
+        return kubelet_problem(subject, usages, "server auth")
     if signer == KUBELET_CLIENT:
-        return kubelet_problem(requested, usages, "client auth")
+        return kubelet_problem(subject, usages, "client auth")
     if signer == CLIENT:
         for usage in usages:
             if usage not in ("digital signature", "key encipherment", "client auth"):

@@ -13,7 +13,7 @@ from kubesim.types import Object
 RESOURCE = "clusterroles.rbac.authorization.k8s.io"
 
 
-def aggregating(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def role_to_aggregated_roles(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue every aggregated ClusterRole when any ClusterRole changes."""
     return [role["metadata"]["name"] for role in view.list(RESOURCE) if role.get("aggregationRule")]
 
@@ -24,7 +24,7 @@ class ClusterRoleAggregationController(ControllerBase):
     name = "clusterrole-aggregation-controller"
     resource = RESOURCE
     dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {RESOURCE: aggregating}
+    watches: Mapping[str, Mapper] = {RESOURCE: role_to_aggregated_roles}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Set the role's rules to those of the roles it selects, in name order and without duplicates."""
@@ -34,7 +34,7 @@ class ClusterRoleAggregationController(ControllerBase):
         rules: list[Object] = []
         for selector in role["aggregationRule"].get("clusterRoleSelectors") or ():
             matches = from_object(selector).matches
-            for other in sorted(view.list(RESOURCE), key=lambda found: found["metadata"]["name"]):
+            for other in sorted(view.list(RESOURCE), key=lambda each: each["metadata"]["name"]):
                 if other["metadata"]["name"] != key and matches(other["metadata"].get("labels") or {}):
                     rules += [rule for rule in other.get("rules") or () if rule not in rules]
         return DONE if rules == (role.get("rules") or []) else Result([update(RESOURCE, {**role, "rules": rules})])

@@ -1,8 +1,9 @@
-"""The controller interface: watches that map events to keys, and a level-triggered ``reconcile`` of one key.
+"""The interface between a controller and the controller manager.
 
-``reconcile`` reads the informer caches through a ``View`` and returns actions (``Intent``). It makes no API calls and keeps only state that
-it can rebuild. The controller manager executes the actions in order and handles the work queue, conflicts, expectations, back-off and slow
-start.
+A controller declares *mappers*, which turn informer events into work queue keys, and implements a level-triggered ``reconcile`` of one key.
+``reconcile`` makes no API calls and keeps only state that it can rebuild. It reads the informer caches through a ``View`` and returns
+*actions*: API requests to send, Events to record, and requeues. The controller manager executes the actions in order and handles the work
+queue, conflicts, expectations, back-off and slow start.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -50,7 +51,7 @@ class Burst(NamedTuple):
 class Again(NamedTuple):
     """An action that requeues the key after ``delay_ns``, or with back-off if that is None. The last one in a reconcile wins.
 
-    ``is_standing`` makes it a background timer, which does not keep the cluster from being idle.
+    With ``is_standing``, the delay is a background timer: the simulated cluster counts as idle even while the timer is pending.
     """
 
     delay_ns: int | None = None
@@ -75,37 +76,40 @@ class View(Protocol):
     """A controller's read-only access to the shared informer caches, like client-go's listers."""
 
     def get(self, resource: str, key: str) -> Object | None:
-        """The object at ``namespace/name`` (or ``name``), or None."""
+        """Return the object with the key ``namespace/name`` (or ``name``), or None."""
 
     def list(self, resource: str, namespace: str = "") -> Collection[Object]:
-        """All objects of a resource, in one namespace if given, in the order they were first seen."""
+        """Return all objects of a resource, in one namespace if given, in the order they were first seen."""
 
     def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
-        """The objects of a namespace that match a selector, by key, without a full scan."""
+        """Return the objects of a namespace that match a selector, by key, without a full scan."""
 
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
-        """The objects whose index function gave ``value``, by key, in the order they were first seen."""
+        """Return the objects that the named index files under ``value``, by key, in the order they were first seen."""
 
     def derived(self, build: Callable[[Any], Derived]) -> Derived:
-        """The manager's single instance of ``build(caches)``: an incrementally updated index such as ``owned_pods.OwnedPods``."""
+        """Return the manager's single instance of ``build(caches)``.
+
+        Such a *derived view* is an index over the caches that informer events keep up to date, such as ``owned_pods.OwnedPods``.
+        """
 
 
 class Controller(Protocol):
     """A controller. Its module exports a factory named ``CONTROLLER``."""
 
     name: str  # upstream's name: "replicaset-controller"
-    component: str  # the source of its events, empty for its name
-    resource: str  # the kind whose keys it reconciles: "replicasets.apps"
-    watches: Mapping[str, Mapper]
+    component: str  # the source of its Events; if empty, ``name`` is used
+    resource: str  # the resource whose keys it reconciles: "replicasets.apps"
+    watches: Mapping[str, Mapper]  # watched resource -> the mapper for its events
     indexes: Mapping[str, Mapping[str, IndexFunction]]  # resource -> name -> function, for view.indexed
-    derives: Sequence[Callable[[Any], Any]]  # derived views that must see an event before the mappers do
+    derives: Sequence[Callable[[Any], Any]]  # derived views (see ``View.derived``) that must see an event before the mappers do
     only_deleted: frozenset[str]  # watched resources whose mapper gets delete events only
     late_watches: Mapping[str, Mapper]  # like ``watches``, but keys are batched and enqueued ``late_ns`` later
     late_ns: int
-    rationed: frozenset[str]  # resources whose updates by this controller are rate-limited, such as statuses
-    defers_status: bool  # a status update over the rate limit is not sent; the key is requeued for when it is allowed
+    rationed: frozenset[str]  # resources whose updates by this controller are rate-limited
+    defers_status: bool  # if true, a status update over the rate limit is dropped, and the key is requeued for when it is allowed
 
-    def custom(self, resource: str) -> Mapper | None:
+    def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Return the mapper for a newly established custom resource, or None to not watch it."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -115,7 +119,7 @@ class Controller(Protocol):
 class ControllerBase:
     """Defaults for a controller: no indexes, derived views or rate-limited writes."""
 
-    is_for_clients = False  # only external clients read what it writes
+    is_for_clients = False  # if true, only external API clients read what it writes, so it runs only when the API is served
     is_for_cloud = False  # runs only with a cloud provider, as in cloud-controller-manager
     component = ""  # the source of its Events, where upstream's differs from the controller name
 
@@ -126,9 +130,9 @@ class ControllerBase:
     late_ns: int = 0
     rationed: frozenset[str] = frozenset()
     defers_status = False
-    dormant_without: tuple[str, ...] = ()  # it gets no events until one of these resources has an object
+    dormant_without: tuple[str, ...] = ()  # if not empty, the controller gets no events until one of these resources has an object
 
-    def custom(self, resource: str) -> Mapper | None:
+    def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Return the mapper for a newly established custom resource, or None to not watch it."""
         return None
 

@@ -14,7 +14,7 @@ from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
 
-def unattached(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_if_unattached(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a VolumeAttachment that is not attached yet."""
     return (new["metadata"]["name"],) if new is not None and not (new.get("status") or {}).get("attached") else ()
 
@@ -32,7 +32,7 @@ class CsiAttacher(ControllerBase):
     name = "csi-attacher"
     resource = ATTACHMENTS
     dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {ATTACHMENTS: unattached, DRIVERS: driver_to_attachments}
+    watches: Mapping[str, Mapper] = {ATTACHMENTS: enqueue_if_unattached, DRIVERS: driver_to_attachments}
 
     def __init__(self) -> None:
         self._operations = Operations()

@@ -1,7 +1,8 @@
 """Publishes a CSIStorageCapacity per StorageClass and topology segment for drivers with ``storageCapacity`` enabled.
 
-If capacity objects were supplied, for example by a cluster dump, those are used instead and shrink as volumes are provisioned. The
-scheduler reads them.
+The scheduler reads these objects. A topology segment is one value of the driver's topology label, such as a zone. If the user supplied
+capacity objects, for example in a cluster dump, the controller publishes none and instead shrinks those as volumes are provisioned. A
+supplied object records its full size in the ``TOTAL`` annotation.
 
 Upstream: kubernetes-csi/external-provisioner, pkg/capacity (capacity.go), which polls its driver.
 """
@@ -21,7 +22,7 @@ from kubesim.types import Object
 
 NAMESPACE = "kube-system"
 DRIVER_LABEL = "csi.storage.k8s.io/drivername"
-ENDLESS = 2**62
+UNLIMITED_BYTES = 2**62
 
 
 def driver_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -68,51 +69,57 @@ class CsiCapacity(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Bring the driver's capacities up to date. O(its classes and segments)."""
         classes = {each["metadata"]["name"] for each in view.list(CLASSES) if each["provisioner"] == key}
-        if given := [each for each in view.list(CAPACITIES) if each["storageClassName"] in classes and TOTAL in annotations_of(each)]:
-            left = ((each, view.derived(Provisioned).left_of(each)) for each in given)
-            return Result([update(CAPACITIES, _shrunk(each, size)) for each, size in left if size != quantity.value(each["capacity"])])
-        known = {
+        supplied = [each for each in view.list(CAPACITIES) if each["storageClassName"] in classes and TOTAL in annotations_of(each)]
+        if supplied:
+            updates: list[Intent] = []
+            for capacity in supplied:
+                free_bytes = view.derived(Provisioned).left_of(capacity)
+                if free_bytes != quantity.value(capacity["capacity"]):
+                    updates.append(update(CAPACITIES, _with_capacity(capacity, free_bytes)))
+            return Result(updates)
+        existing = {
             each["metadata"]["name"]: each
             for each in view.list(CAPACITIES)
             if (each["metadata"].get("labels") or {}).get(DRIVER_LABEL) == key
         }
-        wanted = {each["metadata"]["name"]: each for each in _capacities(key, view)}
-        intents: list[Intent] = [delete(CAPACITIES, NAMESPACE, name) for name in known if name not in wanted]
-        new = [create(CAPACITIES, NAMESPACE, each) for name, each in wanted.items() if name not in known]
-        for name, each in wanted.items():
-            if name in known and known[name].get("capacity") != each["capacity"]:
-                intents.append(update(CAPACITIES, {**known[name], "capacity": each["capacity"]}))
-        return Result([*intents, Burst(new, expected=("AlreadyExists",))]) if intents or new else DONE
+        desired = {each["metadata"]["name"]: each for each in _desired_capacities(key, view)}
+        intents: list[Intent] = [delete(CAPACITIES, NAMESPACE, name) for name in existing if name not in desired]
+        creates = [create(CAPACITIES, NAMESPACE, each) for name, each in desired.items() if name not in existing]
+        for name, each in desired.items():
+            if name in existing and existing[name].get("capacity") != each["capacity"]:
+                intents.append(update(CAPACITIES, {**existing[name], "capacity": each["capacity"]}))
+        return Result([*intents, Burst(creates, expected=("AlreadyExists",))]) if intents or creates else DONE
 
 
-def _shrunk(capacity: Object, left_bytes: int) -> Object:
-    """Set the remaining capacity. The scheduler prefers ``maximumVolumeSize``, so that is capped too."""
+def _with_capacity(capacity: Object, left_bytes: int) -> Object:
+    """Return a copy with ``left_bytes`` of capacity. The scheduler prefers ``maximumVolumeSize``, so that is capped too."""
     text = quantity.from_value(left_bytes, quantity.BINARY)
     is_larger = quantity.value(capacity.get("maximumVolumeSize", "0")) > left_bytes
     return {**capacity, "capacity": text, **({"maximumVolumeSize": text} if is_larger else {})}
 
 
-def _capacities(name: str, view: View) -> Sequence[Object]:
+def _desired_capacities(name: str, view: View) -> Sequence[Object]:
+    """Return the CSIStorageCapacity objects that the named driver should have."""
     obj = view.get(DRIVERS, name)
     if obj is None or not (obj.get("spec") or {}).get("storageCapacity"):
         return ()
-    driver, provisioned = storage_driver(obj), view.derived(Provisioned)
-    found = []
+    driver, usage = storage_driver(obj), view.derived(Provisioned)
+    capacities = []
     for storage_class in view.list(CLASSES):
         if storage_class["provisioner"] != name:
             continue
         for segment in view.derived(Segments).of(driver):
-            free = provisioned.free_bytes(name, driver, segment)
-            place = blake2b(f"{name}/{storage_class['metadata']['name']}/{segment}".encode(), digest_size=8).hexdigest()
-            found.append({
+            free = usage.free_bytes(name, driver, segment)
+            name_hash = blake2b(f"{name}/{storage_class['metadata']['name']}/{segment}".encode(), digest_size=8).hexdigest()
+            capacities.append({
                 "apiVersion": "storage.k8s.io/v1",
                 "kind": "CSIStorageCapacity",
-                "metadata": {"name": f"csisc-{place}", "namespace": NAMESPACE, "labels": {DRIVER_LABEL: name}},
+                "metadata": {"name": f"csisc-{name_hash}", "namespace": NAMESPACE, "labels": {DRIVER_LABEL: name}},
                 "storageClassName": storage_class["metadata"]["name"],
                 "nodeTopology": {"matchLabels": {driver.topology_key: segment}} if driver.topology_key else {},
-                "capacity": quantity.canonical(f"{(ENDLESS if free is None else free) // 1024}Ki"),
+                "capacity": quantity.canonical(f"{(UNLIMITED_BYTES if free is None else free) // 1024}Ki"),
             })  # fmt: skip
-    return found
+    return capacities
 
 
 CONTROLLER = CsiCapacity

@@ -15,9 +15,9 @@ from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, nobody
 from kubesim.types import Object
 
-NODES = "csinodes.storage.k8s.io"
+CSI_NODES = "csinodes.storage.k8s.io"
 # The annotation on CSINodes that this controller created. Any other CSINode, e.g. from a cluster dump, keeps its other drivers.
-OWN = "kubesim.dev/registered"
+CREATED_HERE = "kubesim.dev/registered"
 
 
 def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -31,10 +31,10 @@ def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Itera
 @looks_at()
 def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a new node if any driver needs registration."""
-    return (new["metadata"]["name"],) if old is None and new is not None and _particular(view) else ()
+    return (new["metadata"]["name"],) if old is None and new is not None and _drivers_to_register(view) else ()
 
 
-def _particular(view: View) -> list[Object]:
+def _drivers_to_register(view: View) -> list[Object]:
     """Return the drivers that need an entry in CSINodes."""
     return [driver for driver in view.list(DRIVERS) if storage_driver(driver).is_particular]
 
@@ -43,33 +43,35 @@ class CsiNodeRegistrar(ControllerBase):
     """Reconciles one CSINode per node. The work queue key is the node name."""
 
     name = "csi-node-driver-registrar"
-    resource = NODES
-    watches: Mapping[str, Mapper] = {DRIVERS: driver_to_nodes, "nodes": node_to_key, NODES: nobody}
+    resource = CSI_NODES
+    watches: Mapping[str, Mapper] = {DRIVERS: driver_to_nodes, "nodes": node_to_key, CSI_NODES: nobody}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create or update the node's CSINode."""
-        node, known = view.get("nodes", key), view.get(NODES, key)
+        node, csi_node = view.get("nodes", key), view.get(CSI_NODES, key)
         if node is None:
             return DONE
-        own = [_registration(driver, key) for driver in _particular(view)]
-        is_given = known is not None and OWN not in (known["metadata"].get("annotations") or ())
-        others = known["spec"].get("drivers") or () if known and is_given else ()
-        spec = {"drivers": [*(each for each in others if all(each["name"] != other["name"] for other in own)), *own]}
-        if known is not None:
-            return DONE if known["spec"] == spec else Result([update(NODES, {**known, "spec": spec})])
+        simulated_drivers = [_registration(driver, key) for driver in _drivers_to_register(view)]
+        is_user_supplied = csi_node is not None and CREATED_HERE not in (csi_node["metadata"].get("annotations") or ())
+        listed_drivers = (csi_node["spec"].get("drivers") or ()) if csi_node and is_user_supplied else ()
+        other_drivers = [each for each in listed_drivers if all(each["name"] != entry["name"] for entry in simulated_drivers)]
+        spec = {"drivers": [*other_drivers, *simulated_drivers]}
+        if csi_node is not None:
+            return DONE if csi_node["spec"] == spec else Result([update(CSI_NODES, {**csi_node, "spec": spec})])
         owner = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": node["metadata"]["uid"]}
-        metadata = {"name": key, "annotations": {OWN: "true"}, "ownerReferences": [owner]}
+        metadata = {"name": key, "annotations": {CREATED_HERE: "true"}, "ownerReferences": [owner]}
         obj = {"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": spec}
-        return Result([Burst([create(NODES, "", obj)], expected=("AlreadyExists",))]) if spec["drivers"] else DONE
+        return Result([Burst([create(CSI_NODES, "", obj)], expected=("AlreadyExists",))]) if spec["drivers"] else DONE
 
 
 def _registration(obj: Object, node: str) -> Object:
+    """Return the entry of a CSIDriver in a node's CSINode."""
     driver = storage_driver(obj)
-    found: dict[str, Any] = {"name": obj["metadata"]["name"], "nodeID": node}
-    found["topologyKeys"] = [driver.topology_key] if driver.topology_key else None
+    registration: dict[str, Any] = {"name": obj["metadata"]["name"], "nodeID": node}
+    registration["topologyKeys"] = [driver.topology_key] if driver.topology_key else None
     if driver.volumes_per_node is not None:
-        found["allocatable"] = {"count": driver.volumes_per_node}
-    return found
+        registration["allocatable"] = {"count": driver.volumes_per_node}
+    return registration
 
 
 CONTROLLER = CsiNodeRegistrar

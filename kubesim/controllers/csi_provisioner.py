@@ -3,7 +3,7 @@
 It serves every provisioner that a StorageClass names, except kubernetes.io/no-provisioner. A PVC is provisioned once it has the
 ``storage-provisioner`` annotation and, with WaitForFirstConsumer, a selected node. Its data source may be a snapshot or another PVC. The
 CSIDriver configures the simulated driver (api/storage_driver.py). A failure is retried when the driver, the data source or the free
-capacity changes.
+capacity changes. Capacity is tracked per topology segment, which is one value of the driver's topology label, such as a zone.
 
 Upstream: kubernetes-csi/external-provisioner (controller.go, topology.go), sig-storage-lib-external-provisioner.
 """
@@ -35,7 +35,7 @@ from kubesim.controllers.volume.drivers import Operations, Provisioned, Segments
 from kubesim.controllers.volume.snapshots import SNAPSHOTS, snapshot_of
 from kubesim.types import Object
 
-CLAIM, VOLUME = "claim ", "volume "
+CLAIM, VOLUME = "claim ", "volume "  # prefixes of work queue keys
 
 
 class CannotProvision(Exception):
@@ -56,12 +56,12 @@ def provisioner_of(claim: Object) -> tuple[str, ...]:
 @looks_at("metadata.annotations", "spec.volumeName")
 def source_of(claim: Object) -> tuple[str, ...]:
     """Index function: the data source (PVC or VolumeSnapshot) of a PVC that awaits provisioning."""
-    kind, name = _source(claim)
+    kind, name = _data_source(claim)
     return (f"{kind} {claim['metadata']['namespace']}/{name}",) if kind and provisioner_of(claim) else ()
 
 
-def places_of(capacity: Object) -> list[str]:
-    """Index function: "<class> <segment>" for each segment of a supplied CSIStorageCapacity."""
+def class_segments_of(capacity: Object) -> list[str]:
+    """Index function: "<class> <segment>" for each segment of a user-supplied CSIStorageCapacity (one with the TOTAL annotation)."""
     segments = sorted(segments_of(capacity)) or [""]
     return [f"{capacity['storageClassName']} {segment}" for segment in segments] if TOTAL in annotations_of(capacity) else []
 
@@ -115,13 +115,13 @@ class CsiProvisioner(ControllerBase):
     }
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
         CLAIMS: {"provisioner": provisioner_of, "source": source_of},
-        CAPACITIES: {"place": places_of},
+        CAPACITIES: {"place": class_segments_of},
     }
 
     def __init__(self) -> None:
         self._operations = Operations()
 
-    def custom(self, resource: str) -> Mapper | None:
+    def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Watch VolumeSnapshots, which can be data sources."""
         return snapshot_to_claims if resource == SNAPSHOTS else None
 
@@ -142,31 +142,32 @@ class CsiProvisioner(ControllerBase):
         return self._provision(key, claim, storage_class, view, now_ns)
 
     def _provision(self, key: str, claim: Object, storage_class: Object, view: View, now_ns: int) -> Result:
-        driver = _driver(claim, storage_class, view)
+        """Start provisioning a PVC, and create its volume once the driver's provisioning time has passed."""
+        driver = _driver_settings(claim, storage_class, view)
         text = f'External provisioner is provisioning volume for claim "{key_of(claim)}"'
-        begin = [] if self._operations.has(key) else [EventIntent(claim, "Normal", "Provisioning", text)]
+        start_events = [] if self._operations.has(key) else [EventIntent(claim, "Normal", "Provisioning", text)]
         left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["provision"])
         if left_ns:
-            return Result(begin, requeue_after_ns=left_ns)
+            return Result(start_events, requeue_after_ns=left_ns)
         try:
-            volume = new_volume(claim, storage_class, _segment(claim, storage_class, driver, view), driver.topology_key)
-        except CannotProvision as why:
-            return Result([*begin, *_refused(claim, storage_class, why, view)])
+            volume = new_volume(claim, storage_class, _choose_segment(claim, storage_class, driver, view), driver.topology_key)
+        except CannotProvision as failure:
+            return Result([*start_events, *_on_provisioning_failure(claim, storage_class, failure, view)])
         name = volume["metadata"]["name"]
         if view.get(VOLUMES, name) is not None:
             return DONE
-        provisioned = view.derived(Provisioned)
-        provisioned.note(volume, name)
+        usage = view.derived(Provisioned)
+        usage.note(volume, name)
 
-        def made(_: Object) -> Sequence[Intent]:
+        def on_created(_: Object) -> Sequence[Intent]:
             return [EventIntent(claim, "Normal", "ProvisioningSucceeded", f"Successfully provisioned volume {name}")]
 
-        def failed(error: ApiError) -> Sequence[Intent]:
+        def on_create_failed(error: ApiError) -> Sequence[Intent]:
             if error.reason != "AlreadyExists":
-                provisioned.note(None, name)
+                usage.note(None, name)
             return ()
 
-        return Result([*begin, Burst([create(VOLUMES, "", volume)], made, failed, expected=("AlreadyExists",))])
+        return Result([*start_events, Burst([create(VOLUMES, "", volume)], on_created, on_create_failed, expected=("AlreadyExists",))])
 
 
 def _class_to_serve(claim: Object | None, view: View) -> Object | None:
@@ -180,7 +181,7 @@ def _class_to_serve(claim: Object | None, view: View) -> Object | None:
     return None if waits_for_consumer(claim, storage_class) and SELECTED_NODE not in annotations_of(claim) else storage_class
 
 
-def _driver(claim: Object, storage_class: Object, view: View) -> StorageDriver:
+def _driver_settings(claim: Object, storage_class: Object, view: View) -> StorageDriver:
     """Return the driver's settings. The topology key comes from the StorageClass, else the CSIDriver, else the selected node's CSINode."""
     name = storage_class["provisioner"]
     driver = storage_driver(view.get(DRIVERS, name))
@@ -193,37 +194,38 @@ def _driver(claim: Object, storage_class: Object, view: View) -> StorageDriver:
 
 
 def _free_bytes(storage_class: Object, driver: StorageDriver, segment: str, view: View) -> int | None:
-    provisioned, name = view.derived(Provisioned), storage_class["metadata"]["name"]
-    given = [view.get(CAPACITIES, key) for each in (segment, "") for key in view.indexed(CAPACITIES, "place", f"{name} {each}")]
-    own = provisioned.free_bytes(storage_class["provisioner"], driver, segment)
-    return max((provisioned.left_of(each) for each in given if each), default=own)
+    """Return the free bytes in a segment, or None if unlimited. User-supplied CSIStorageCapacities override the driver's size."""
+    usage, name = view.derived(Provisioned), storage_class["metadata"]["name"]
+    supplied = [view.get(CAPACITIES, key) for each in (segment, "") for key in view.indexed(CAPACITIES, "place", f"{name} {each}")]
+    driver_free_bytes = usage.free_bytes(storage_class["provisioner"], driver, segment)
+    return max((usage.left_of(each) for each in supplied if each), default=driver_free_bytes)
 
 
-def _refused(claim: Object, storage_class: Object, why: CannotProvision, view: View) -> Sequence[Intent]:
+def _on_provisioning_failure(claim: Object, storage_class: Object, failure: CannotProvision, view: View) -> Sequence[Intent]:
     """Record ProvisioningFailed. If a capacity-tracking driver is full, also clear the selected node so that the Pod is rescheduled."""
-    text = f'failed to provision volume with StorageClass "{storage_class["metadata"]["name"]}": {why}'
+    text = f'failed to provision volume with StorageClass "{storage_class["metadata"]["name"]}": {failure}'
     event = EventIntent(claim, "Warning", "ProvisioningFailed", text)
     driver = view.get(DRIVERS, storage_class["provisioner"]) or {}
-    if not (why.is_full and SELECTED_NODE in annotations_of(claim) and (driver.get("spec") or {}).get("storageCapacity")):
+    if not (failure.is_full and SELECTED_NODE in annotations_of(claim) and (driver.get("spec") or {}).get("storageCapacity")):
         return [event]
     annotations = {key: text for key, text in annotations_of(claim).items() if key != SELECTED_NODE}
     return [event, update(CLAIMS, {**claim, "metadata": {**claim["metadata"], "annotations": annotations}})]
 
 
-def _segment(claim: Object, storage_class: Object, driver: StorageDriver, view: View) -> str:
+def _choose_segment(claim: Object, storage_class: Object, driver: StorageDriver, view: View) -> str:
     """Choose a topology segment with enough space: the selected node's, or any that the class allows. Raises CannotProvision."""
     if "provision" in driver.errors:
         raise CannotProvision("Internal", driver.errors["provision"])
     _check_source(claim, storage_class, view)
     candidates = view.derived(Segments).of(driver)
     node = view.get("nodes", annotations_of(claim).get(SELECTED_NODE, ""))
-    allowed = _allowed(storage_class, driver.topology_key)
+    allowed = _allowed_segments(storage_class, driver.topology_key)
     if driver.topology_key and node is not None:
         candidates = [value for key, value in (node["metadata"].get("labels") or {}).items() if key == driver.topology_key]
     candidates = [segment for segment in candidates if allowed is None or segment in allowed]
     if not candidates:
         raise CannotProvision("ResourceExhausted", f"no node has the topology {driver.topology_key} that the class allows")
-    first = crc32(key_of(claim).encode()) % len(candidates)
+    first = crc32(key_of(claim).encode()) % len(candidates)  # spreads the claims over the segments
     for segment in (*candidates[first:], *candidates[:first]):
         free = _free_bytes(storage_class, driver, segment, view)
         if free is None or free >= size_of(claim):
@@ -231,14 +233,14 @@ def _segment(claim: Object, storage_class: Object, driver: StorageDriver, view: 
     raise CannotProvision("ResourceExhausted", f"not enough free storage for {claim['spec']['resources']['requests']['storage']}")
 
 
-def _allowed(storage_class: Object, key: str) -> set[str] | None:
-    """The values of a label that ``allowedTopologies`` names; None: all."""
+def _allowed_segments(storage_class: Object, key: str) -> set[str] | None:
+    """Return the values of the label ``key`` that the class's ``allowedTopologies`` permits, or None if it permits all."""
     terms = storage_class.get("allowedTopologies") or ()
-    found = [each for term in terms for each in term.get("matchLabelExpressions") or () if each["key"] == key]
-    return {value for each in found for value in each["values"]} if found else None
+    expressions = [each for term in terms for each in term.get("matchLabelExpressions") or () if each["key"] == key]
+    return {value for each in expressions for value in each["values"]} if expressions else None
 
 
-def _source(claim: Object) -> tuple[str, str]:
+def _data_source(claim: Object) -> tuple[str, str]:
     """Return the (kind, name) of a PVC's data source."""
     source = claim["spec"].get("dataSource") or claim["spec"].get("dataSourceRef") or {}
     return source.get("kind", ""), source.get("name", "")
@@ -246,7 +248,7 @@ def _source(claim: Object) -> tuple[str, str]:
 
 def _check_source(claim: Object, storage_class: Object, view: View) -> None:
     """Raise CannotProvision unless the data source exists, is ready and fits in the requested size."""
-    kind, name = _source(claim)
+    kind, name = _data_source(claim)
     namespace, size = claim["metadata"]["namespace"], size_of(claim)
     if kind == "VolumeSnapshot":
         snapshot = snapshot_of(view, f"{namespace}/{name}")
@@ -255,10 +257,10 @@ def _check_source(claim: Object, storage_class: Object, view: View) -> None:
         status = snapshot.get("status") or {}
         if not status.get("readyToUse"):
             raise CannotProvision("Unavailable", f"snapshot {name} is not Ready")
-        least = quantity.value(status.get("restoreSize") or "0")
-        if size < least:
+        restore_size = quantity.value(status.get("restoreSize") or "0")
+        if size < restore_size:
             raise CannotProvision(
-                "InvalidArgument", f"requested volume size {size} is less than the size {least} for the source snapshot {name}"
+                "InvalidArgument", f"requested volume size {size} is less than the size {restore_size} for the source snapshot {name}"
             )
     elif kind == "PersistentVolumeClaim":
         original = view.get(CLAIMS, f"{namespace}/{name}")

@@ -23,11 +23,11 @@ from kubesim.types import Object
 
 RESIZING, PENDING = "Resizing", "FileSystemResizePending"
 PENDING_TEXT = "Waiting for user to (re-)start a pod to finish file system resize of volume on node."
-AT_NODE = ("NodeResizePending", "NodeResizeInProgress")
+NODE_RESIZE_STATUSES = ("NodeResizePending", "NodeResizeInProgress")
 
 
 @looks_at("spec.resources", "status.allocatedResourceStatuses")
-def grown(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= has_bytes(new):
         return ()
@@ -38,7 +38,7 @@ def driver_to_claims(view: View, old: Object | None, new: Object | None) -> Iter
     """Enqueue the PVCs awaiting expansion when a CSIDriver with an injected resize error changes."""
     if new is None or old is None or "resize" not in storage_driver(old).errors:
         return ()
-    return [key for claim in view.list(CLAIMS) for key in grown(view, None, claim)]
+    return [key for claim in view.list(CLAIMS) for key in enqueue_if_expanding(view, None, claim)]
 
 
 class CsiResizer(ControllerBase):
@@ -47,7 +47,7 @@ class CsiResizer(ControllerBase):
     name = "csi-resizer"
     resource = CLAIMS
     dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLAIMS: grown, VOLUMES: nobody, DRIVERS: driver_to_claims}
+    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: nobody, DRIVERS: driver_to_claims}
 
     def __init__(self) -> None:
         self._operations = Operations()
@@ -56,31 +56,34 @@ class CsiResizer(ControllerBase):
         """Take the next step of an expansion."""
         claim = view.get(CLAIMS, key)
         volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
-        bound = None if volume is None else csi_volume(volume["spec"])
-        if claim is None or volume is None or bound is None or not is_bound_to(volume, claim) or size_of(claim) <= has_bytes(claim):
+        csi_source = None if volume is None else csi_volume(volume["spec"])
+        if claim is None or volume is None or csi_source is None or not is_bound_to(volume, claim) or size_of(claim) <= has_bytes(claim):
             self._operations.drop(key)
             return DONE
-        if ((claim["status"].get("allocatedResourceStatuses") or {}).get("storage")) in AT_NODE:
+        if ((claim["status"].get("allocatedResourceStatuses") or {}).get("storage")) in NODE_RESIZE_STATUSES:
             return DONE
-        driver = storage_driver(view.get(DRIVERS, bound.driver))
-        asked = claim["spec"]["resources"]["requests"]["storage"]
+        driver = storage_driver(view.get(DRIVERS, csi_source.driver))
+        requested_size = claim["spec"]["resources"]["requests"]["storage"]
         if not self._operations.has(key):
-            begun = _with_status(claim, "ControllerResizeInProgress", RESIZING, "", now_ns, allocatedResources={"storage": asked})
+            resizing_claim = _with_resize_status(
+                claim, "ControllerResizeInProgress", RESIZING, "", now_ns, allocatedResources={"storage": requested_size}
+            )
             text = f"External resizer is resizing volume {volume['metadata']['name']}"
-            self._operations.left_ns(key, now_ns, driver.times_ns["resize"])
-            writes = [] if begun["status"] == claim["status"] else [update(CLAIMS, begun, "status")]
+            self._operations.left_ns(key, now_ns, driver.times_ns["resize"])  # the first call starts the operation's timer
+            writes = [] if resizing_claim["status"] == claim["status"] else [update(CLAIMS, resizing_claim, "status")]
             return Result([*writes, EventIntent(claim, "Normal", RESIZING, text)], requeue_after_ns=driver.times_ns["resize"])
         left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["resize"])
         if left_ns:
             return Result(requeue_after_ns=left_ns)
-        why = _refusal(claim, volume, driver, bound.driver, view)
-        if why:
-            text = f'resize volume "{volume["metadata"]["name"]}" by resizer "{bound.driver}" failed: {why}'
+        error_message = _resize_error(claim, volume, driver, csi_source.driver, view)
+        if error_message:
+            text = f'resize volume "{volume["metadata"]["name"]}" by resizer "{csi_source.driver}" failed: {error_message}'
             return Result([EventIntent(claim, "Warning", "VolumeResizeFailed", text)])
-        return Result(_grow(claim, volume, asked, now_ns))
+        return Result(_expand_volume(claim, volume, requested_size, now_ns))
 
 
-def _refusal(claim: Object, volume: Object, driver: StorageDriver, name: str, view: View) -> str:
+def _resize_error(claim: Object, volume: Object, driver: StorageDriver, name: str, view: View) -> str:
+    """Return the gRPC error with which the driver ``name`` rejects the expansion, or "" if it succeeds."""
     if "resize" in driver.errors:
         return f"rpc error: code = Internal desc = {driver.errors['resize']}"
     free = view.derived(Provisioned).free_bytes(name, driver, segment_of(volume))
@@ -89,35 +92,40 @@ def _refusal(claim: Object, volume: Object, driver: StorageDriver, name: str, vi
     return ""
 
 
-def _grow(claim: Object, volume: Object, asked: str, now_ns: int) -> Sequence[Intent]:
+def _expand_volume(claim: Object, volume: Object, requested_size: str, now_ns: int) -> Sequence[Intent]:
     """Expand the PersistentVolume, then update the PVC's status."""
 
-    def then(_: Object) -> Sequence[Intent]:
+    def update_claim_status(_: Object) -> Sequence[Intent]:
         if volume["spec"].get("volumeMode") == "Block":
             status = {key: value for key, value in claim["status"].items() if key not in ("allocatedResourceStatuses", "conditions")}
             others = [each for each in claim["status"].get("conditions") or () if each["type"] not in (RESIZING, PENDING)]
-            status |= {"capacity": {**status["capacity"], "storage": asked}, **({"conditions": others} if others else {})}
-            done = EventIntent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
-            return [update(CLAIMS, {**claim, "status": status}, "status"), done]
-        pending = _with_status(claim, "NodeResizePending", PENDING, PENDING_TEXT, now_ns, allocatedResources={"storage": asked})
+            status |= {"capacity": {**status["capacity"], "storage": requested_size}, **({"conditions": others} if others else {})}
+            success_event = EventIntent(claim, "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
+            return [update(CLAIMS, {**claim, "status": status}, "status"), success_event]
+        pending = _with_resize_status(
+            claim, "NodeResizePending", PENDING, PENDING_TEXT, now_ns, allocatedResources={"storage": requested_size}
+        )
         text = "Require file system resize of volume on node"
         return [update(CLAIMS, pending, "status"), EventIntent(claim, "Normal", "FileSystemResizeRequired", text)]
 
-    if quantity.compare(volume["spec"]["capacity"]["storage"], asked) >= 0:
-        return then(volume)
-    grown_volume = {**volume, "spec": {**volume["spec"], "capacity": {**volume["spec"]["capacity"], "storage": asked}}}
-    return [Burst([update(VOLUMES, grown_volume)], on_success=then)]
+    if quantity.compare(volume["spec"]["capacity"]["storage"], requested_size) >= 0:
+        return update_claim_status(volume)
+    grown_volume = {**volume, "spec": {**volume["spec"], "capacity": {**volume["spec"]["capacity"], "storage": requested_size}}}
+    return [Burst([update(VOLUMES, grown_volume)], on_success=update_claim_status)]
 
 
-def _with_status(claim: Object, step: str, condition: str, message: str, now_ns: int, **fields: Object) -> Object:
-    """Return the PVC with the resize status ``step``, and ``condition`` as its only resize condition."""
+def _with_resize_status(claim: Object, resize_status: str, condition: str, message: str, now_ns: int, **fields: Object) -> Object:
+    """Return the PVC with the resize status ``resize_status``, and ``condition`` as its only resize condition."""
     status = claim["status"]
-    known = {each["type"]: each for each in status.get("conditions") or ()}
+    conditions_by_type = {each["type"]: each for each in status.get("conditions") or ()}
     new = {"type": condition, "status": "True", "lastProbeTime": None, "lastTransitionTime": format_time(now_ns)}
     if message:
         new["message"] = message
-    conditions = [*(each for type_, each in known.items() if type_ not in (RESIZING, PENDING)), known.get(condition, new)]
-    return {**claim, "status": {**status, **fields, "allocatedResourceStatuses": {"storage": step}, "conditions": conditions}}
+    conditions = [
+        *(each for type_, each in conditions_by_type.items() if type_ not in (RESIZING, PENDING)),
+        conditions_by_type.get(condition, new),
+    ]
+    return {**claim, "status": {**status, **fields, "allocatedResourceStatuses": {"storage": resize_status}, "conditions": conditions}}
 
 
 CONTROLLER = CsiResizer

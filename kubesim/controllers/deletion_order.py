@@ -1,7 +1,15 @@
-"""Which Pods of a ReplicaSet go first when it has too many.
+"""Chooses which Pods the ReplicaSet and Job controllers delete first when they scale down.
 
-In this order: unassigned before assigned; Pending, Unknown, Running; not ready before ready; lower deletion cost; more Pods of the same
-owner on the node; ready for a shorter time (in powers of two, then by uid); more restarts; younger (in powers of two, then by uid).
+The first criterion that differs decides:
+
+1. unscheduled before scheduled;
+2. Pending before Unknown before Running;
+3. not ready before ready;
+4. lower deletion cost;
+5. more Pods of the same owner on the node;
+6. ready for a shorter time (compared by powers of two, then by uid);
+7. more restarts;
+8. younger (compared by powers of two, then by uid).
 
 Upstream: pkg/controller/controller_utils.go (ActivePodsWithRanks), pkg/controller/replicaset/replica_set.go (getPodsToDelete).
 """
@@ -19,13 +27,13 @@ from kubesim.types import Object
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
-class _Facts(NamedTuple):
-    """The sort criteria of a Pod. ``first`` is compared before the others."""
+class _Criteria(NamedTuple):
+    """The sort criteria of a Pod."""
 
-    first: tuple[bool, int, bool, int, int]  # assigned, phase, ready, cost, minus the Pods on its node
-    ready: tuple[int, int]  # ready time, in the form that ``_age`` returns
-    restarts: tuple[int, int]
-    created: tuple[int, int]
+    primary: tuple[bool, int, bool, int, int]  # criteria 1 to 5: scheduled, phase, ready, cost, negated Pod count of its node
+    ready: tuple[int, int]  # ready time, in the form that ``_age_rank`` returns
+    restarts: tuple[int, int]  # as ``_restarts`` returns them
+    created: tuple[int, int]  # creation time, in the form that ``_age_rank`` returns
     uid: str
     pod: Object
 
@@ -34,9 +42,9 @@ def pods_to_delete(pods: Sequence[Object], count: int, on_node: Mapping[str, int
     """Choose ``count`` of a ReplicaSet's active Pods; ``on_node`` counts the owner's active Pods per node. O(n log n)."""
     if count >= len(pods):
         return list(pods)
-    facts = [_facts(pod, on_node, now_ns) for pod in pods]
-    facts.sort(key=cmp_to_key(_compare))
-    return [fact.pod for fact in facts[:count]]
+    criteria = [_criteria_of(pod, on_node, now_ns) for pod in pods]
+    criteria.sort(key=cmp_to_key(_compare))
+    return [each.pod for each in criteria[:count]]
 
 
 def deletion_cost(pod: Object) -> int:
@@ -44,7 +52,7 @@ def deletion_cost(pod: Object) -> int:
     return read_cost((pod["metadata"].get("annotations") or {}).get(DELETION_COST, "0")) or 0
 
 
-def _read(pod: Object) -> tuple[str, int, bool, int, int | None, tuple[int, int], int | None, str]:
+def _read_pod_fields(pod: Object) -> tuple[str, int, bool, int, int | None, tuple[int, int], int | None, str]:
     """Extract the criteria that depend on the Pod alone: node, phase, ready, cost, ready since, restarts, created, uid."""
     metadata, status = pod["metadata"], pod.get("status") or {}
     condition = ready_condition(pod)
@@ -57,17 +65,17 @@ def _read(pod: Object) -> tuple[str, int, bool, int, int | None, tuple[int, int]
     )  # fmt: skip
 
 
-_known = IdentityMemo(_read)  # a rolling update chooses among the same Pods again and again
+_cached_pod_fields = IdentityMemo(_read_pod_fields)  # a rolling update chooses among the same Pods again and again
 
 
-def _facts(pod: Object, on_node: Mapping[str, int], now_ns: int) -> _Facts:
-    node, phase, ready, cost, since_ns, restarts, created_ns, uid = _known(pod)
-    first = (bool(node), phase, ready, cost, -on_node.get(node, 0))
-    return _Facts(first, _age(since_ns, now_ns), restarts, _age(created_ns, now_ns), uid, pod)
+def _criteria_of(pod: Object, on_node: Mapping[str, int], now_ns: int) -> _Criteria:
+    node, phase, ready, cost, since_ns, restarts, created_ns, uid = _cached_pod_fields(pod)
+    primary = (bool(node), phase, ready, cost, -on_node.get(node, 0))
+    return _Criteria(primary, _age_rank(since_ns, now_ns), restarts, _age_rank(created_ns, now_ns), uid, pod)
 
 
 def _restarts(pod: Object) -> tuple[int, int]:
-    """The most restarts of a container, and of a restartable init container."""
+    """Return the highest restart count among the regular containers, and the highest among the sidecars."""
     status, containers = pod.get("status") or {}, pod["spec"].get("initContainers") or ()
     regular = max([container.get("restartCount", 0) for container in status.get("containerStatuses") or ()], default=0)
     if not containers:
@@ -77,11 +85,12 @@ def _restarts(pod: Object) -> tuple[int, int]:
     return regular, max([container.get("restartCount", 0) for container in statuses if container["name"] in sidecars], default=0)
 
 
-def _compare(one: _Facts, other: _Facts) -> int:
-    """Negative when ``one`` goes first."""
-    if one.first != other.first:
-        return -1 if one.first < other.first else 1
-    if one.first[2] and one.ready != other.ready:
+def _compare(one: _Criteria, other: _Criteria) -> int:
+    """Return a negative number if ``one`` is deleted before ``other``, a positive one if after, and 0 for a tie."""
+    if one.primary != other.primary:
+        return -1 if one.primary < other.primary else 1
+    are_ready = one.primary[2]
+    if are_ready and one.ready != other.ready:
         return one.ready[0] - other.ready[0] or (-1 if one.uid < other.uid else 1)
     if one.restarts != other.restarts:
         return -1 if one.restarts > other.restarts else 1
@@ -90,6 +99,6 @@ def _compare(one: _Facts, other: _Facts) -> int:
     return 0
 
 
-def _age(time_ns: int | None, now_ns: int) -> tuple[int, int]:
+def _age_rank(time_ns: int | None, now_ns: int) -> tuple[int, int]:
     """Return (floor(log2(age)), time). The rank is -1 for an age of zero and -2 for a missing time, which sorts as newest."""
     return (-2, 0) if time_ns is None else (max(now_ns - time_ns, 0).bit_length() - 1, time_ns)

@@ -14,7 +14,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
-BUILT_IN_MAX = 1024
+BUILT_IN_CACHE_SIZE = 1024
 
 
 class Known(NamedTuple):
@@ -27,54 +27,54 @@ class Known(NamedTuple):
     namespaced: bool
 
 
-def known_of(definition: Object | None) -> Known | None:
+def served_kind_of(definition: Object | None) -> Known | None:
     """Return the kind of an established CRD, else None."""
     if definition is None or not conditions.is_true(definition, "Established"):
         return None
     spec = definition["spec"]
-    stored = next(version["name"] for version in spec["versions"] if version.get("storage"))
+    storage_version = next(version["name"] for version in spec["versions"] if version.get("storage"))
     plural, group = spec["names"]["plural"], spec["group"]
-    return Known(f"{plural}.{group}", group, stored, plural, spec["scope"] == "Namespaced")
+    return Known(f"{plural}.{group}", group, storage_version, plural, spec["scope"] == "Namespaced")
 
 
-@lru_cache(BUILT_IN_MAX)  # called for the owner of every new object
+@lru_cache(BUILT_IN_CACHE_SIZE)  # called for the owner of every new object
 def _built_in(api_version: str, kind: str) -> Known | None:
-    found = KINDS.find_gvk(api_version, kind)
-    return None if found is None else Known(found.resource, found.group, found.version, found.plural, found.namespaced)
+    built_in = KINDS.find_gvk(api_version, kind)
+    return None if built_in is None else Known(built_in.resource, built_in.group, built_in.version, built_in.plural, built_in.namespaced)
 
 
 class Discovery:
     """The served kinds. ``custom`` maps resource to custom kind in arrival order; ``on_new`` callbacks run once per new resource."""
 
-    __slots__ = ("_by_type", "_told", "custom", "on_new")
+    __slots__ = ("_announced", "_by_type", "custom", "on_new")
 
     def __init__(self, caches: Any) -> None:
         self.custom: dict[str, Known] = {}
         self.on_new: list[Callable[[str], object]] = []
-        self._told: dict[str, None] = {}
-        self._by_type: dict[tuple[str, str], Known] = {}
+        self._announced: dict[str, None] = {}  # the resources for which the ``on_new`` callbacks have run
+        self._by_type: dict[tuple[str, str], Known] = {}  # (apiVersion, kind) -> custom kind
         caches.informer(DEFINITIONS).add_keyed_handler(self._on_change)
 
     def find(self, api_version: str, kind: str) -> Known | None:
-        """The kind of an ``apiVersion`` and ``kind``, in any served version; None for one that is not served. O(1)."""
+        """Return the kind with this ``apiVersion`` (any served version) and ``kind``, or None if it is not served. O(1)."""
         return _built_in(api_version, kind) or self._by_type.get((api_version, kind))
 
     def namespaced(self) -> Iterable[Known]:
         """The custom kinds that live in namespaces."""
-        return [known for known in self.custom.values() if known.namespaced]
+        return [served for served in self.custom.values() if served.namespaced]
 
     def _on_change(self, key: str, old: Object | None, new: Object | None) -> None:
-        before, after = known_of(old), known_of(new)
+        before, after = served_kind_of(old), served_kind_of(new)
         if before is not None:
             self.custom.pop(before.resource, None)
-            for type_ in [type_ for type_, known in self._by_type.items() if known.resource == before.resource]:
+            for type_ in [type_ for type_, served in self._by_type.items() if served.resource == before.resource]:
                 del self._by_type[type_]
         if after is not None and new is not None:
             self.custom[after.resource] = after
             for version in new["spec"]["versions"]:
                 if version.get("served"):
                     self._by_type[f"{after.group}/{version['name']}", new["spec"]["names"]["kind"]] = after
-            if after.resource not in self._told:
-                self._told[after.resource] = None
+            if after.resource not in self._announced:
+                self._announced[after.resource] = None
                 for function in self.on_new:
                     function(after.resource)

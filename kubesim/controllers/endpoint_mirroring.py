@@ -20,11 +20,11 @@ SKIP_LABEL = "endpointslice.kubernetes.io/skip-mirror"
 LEADER_ANNOTATION = "control-plane.alpha.kubernetes.io/leader"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 ADDRESSES_MAX = 1000
-Family = tuple[str, tuple[Port, ...]]  # address type, ports
+SliceGroup = tuple[str, tuple[Port, ...]]  # (address type, ports): endpoints that agree in both go into the same slice
 
 
 @looks_at("metadata.labels")
-def mirrored(slice_: Object) -> tuple[str, ...]:
+def mirrored_endpoints_key(slice_: Object) -> tuple[str, ...]:
     """Index function: the key of the Endpoints that a slice managed by this controller mirrors."""
     labels = slice_["metadata"].get("labels") or {}
     if labels.get(MANAGED_BY) != MANAGER:
@@ -34,7 +34,7 @@ def mirrored(slice_: Object) -> tuple[str, ...]:
 
 def slice_to_endpoints(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Endpoints that a changed slice mirrors."""
-    return {key: None for slice_ in (old, new) if slice_ is not None for key in mirrored(slice_)}
+    return {key: None for slice_ in (old, new) if slice_ is not None for key in mirrored_endpoints_key(slice_)}
 
 
 class MirroringController(ControllerBase):
@@ -43,36 +43,37 @@ class MirroringController(ControllerBase):
     name = "endpointslice-mirroring-controller"
     resource = RESOURCE
     watches: Mapping[str, Mapper] = {RESOURCE: own_key, "services": own_key, SLICES: slice_to_endpoints}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {SLICES: {"mirrored": mirrored}}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {SLICES: {"mirrored": mirrored_endpoints_key}}
     rationed = frozenset((SLICES,))
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Make, change and delete the slices of one Endpoints object."""
+        """Create, update and delete the slices that mirror one Endpoints object."""
         slices = view.indexed(SLICES, "mirrored", key)
         endpoints, service = view.get(RESOURCE, key), view.get("services", key)
         if endpoints is None or not is_to_be_mirrored(endpoints) or service is None or service["spec"].get("selector"):
             return Result([_delete(slice_) for slice_ in slices.values()]) if slices else DONE
-        wanted = contents(endpoints)
+        desired = desired_endpoints(endpoints)
         requests: list[Request] = []
-        spare = []
+        unused_slices = []
         for slice_ in slices.values():
-            family = _family_of(slice_)
-            found = wanted.pop(family, None)
-            if found is None:
-                spare.append(slice_)
+            group = _group_of(slice_)
+            slice_endpoints = desired.pop(group, None)
+            if slice_endpoints is None:
+                unused_slices.append(slice_)
                 continue
-            fresh = _slice(endpoints, slice_["metadata"], family, found)
-            if any(fresh.get(field) != slice_.get(field) for field in ("endpoints", "ports")) or _says_other(fresh, slice_):
-                requests.append(update(SLICES, fresh))
-        for family, found in wanted.items():
-            fitting = next((slice_ for slice_ in spare if slice_["addressType"] == family[0]), None)
-            if fitting is not None:
-                spare.remove(fitting)
-                requests.append(update(SLICES, _slice(endpoints, fitting["metadata"], family, found)))
+            new_slice = _build_slice(endpoints, slice_["metadata"], group, slice_endpoints)
+            if any(new_slice.get(field) != slice_.get(field) for field in ("endpoints", "ports")) or _metadata_differs(new_slice, slice_):
+                requests.append(update(SLICES, new_slice))
+        for group, slice_endpoints in desired.items():
+            address_type, _ = group
+            reusable = next((slice_ for slice_ in unused_slices if slice_["addressType"] == address_type), None)
+            if reusable is not None:
+                unused_slices.remove(reusable)
+                requests.append(update(SLICES, _build_slice(endpoints, reusable["metadata"], group, slice_endpoints)))
             else:
                 metadata = {"generateName": f"{endpoints['metadata']['name']}-", "namespace": endpoints["metadata"]["namespace"]}
-                requests.append(create(SLICES, metadata["namespace"], _slice(endpoints, metadata, family, found)))
-        requests += [_delete(slice_) for slice_ in spare]
+                requests.append(create(SLICES, metadata["namespace"], _build_slice(endpoints, metadata, group, slice_endpoints)))
+        requests += [_delete(slice_) for slice_ in unused_slices]
         return Result(requests)
 
 
@@ -84,34 +85,34 @@ def is_to_be_mirrored(endpoints: Object) -> bool:
     return (metadata.get("labels") or {}).get(SKIP_LABEL) != "true" and not metadata.get("deletionTimestamp")
 
 
-def contents(endpoints: Object) -> dict[Family, list[Object]]:
-    """The endpoints of each address type and set of ports; at most 1000 addresses with the same ports, ready ones first."""
-    found: dict[Family, list[Object]] = {}
-    for ports, addresses in _packed(endpoints.get("subsets") or ()):
+def desired_endpoints(endpoints: Object) -> dict[SliceGroup, list[Object]]:
+    """Return the desired endpoints by address type and ports. Each set of ports keeps at most 1000 addresses, ready ones first."""
+    by_group: dict[SliceGroup, list[Object]] = {}
+    for ports, addresses in _repack_subsets(endpoints.get("subsets") or ()):
         for address, ready in sorted(addresses, key=lambda each: not each[1])[:ADDRESSES_MAX]:
             type_ = "IPv6" if ":" in address["ip"] else "IPv4"
-            found.setdefault((type_, ports), []).append(_endpoint(address, ready))
-    return found
+            by_group.setdefault((type_, ports), []).append(_endpoint(address, ready))
+    return by_group
 
 
-def _packed(subsets: Iterable[Object]) -> Iterable[tuple[tuple[Port, ...], list[tuple[Object, bool]]]]:
+def _repack_subsets(subsets: Iterable[Object]) -> Iterable[tuple[tuple[Port, ...], list[tuple[Object, bool]]]]:
     """Group ports that have the same addresses (RepackSubsets). An address listed as both ready and not ready is not ready."""
-    addresses: dict[tuple[str, str], Object] = {}
-    by_port: dict[Port | None, dict[tuple[str, str], bool]] = {}
+    addresses: dict[tuple[str, str], Object] = {}  # by (IP, uid of the target)
+    by_port: dict[Port | None, dict[tuple[str, str], bool]] = {}  # port (None for no ports) -> address key -> whether it is ready
     for subset in subsets:
-        offered: list[Port | None] = [_port(port) for port in subset.get("ports") or ()]
-        for each in offered or [None]:
-            states = by_port.setdefault(each, {})
+        subset_ports: list[Port | None] = [_port(port) for port in subset.get("ports") or ()]
+        for port_key in subset_ports or [None]:
+            states = by_port.setdefault(port_key, {})
             for field, ready in (("addresses", True), ("notReadyAddresses", False)):
                 for address in subset.get(field) or ():
                     key = (address["ip"], (address.get("targetRef") or {}).get("uid", ""))
                     addresses.setdefault(key, address)
                     states[key] = ready and states.get(key, True)
-    together: dict[tuple[tuple[tuple[str, str], bool], ...], list[Port]] = {}
-    for each, states in by_port.items():
-        together.setdefault(tuple(sorted(states.items())), []).extend([] if each is None else [each])
-    for found, ports in together.items():
-        yield tuple(sorted(ports, key=port_hash)), [(addresses[key], ready) for key, ready in found]
+    ports_by_addresses: dict[tuple[tuple[tuple[str, str], bool], ...], list[Port]] = {}
+    for port_key, states in by_port.items():
+        ports_by_addresses.setdefault(tuple(sorted(states.items())), []).extend([] if port_key is None else [port_key])
+    for address_states, ports in ports_by_addresses.items():
+        yield tuple(sorted(ports, key=port_hash)), [(addresses[key], ready) for key, ready in address_states]
 
 
 def _port(port: Object) -> Port:
@@ -126,35 +127,39 @@ def _endpoint(address: Object, ready: bool) -> Object:
     return endpoint
 
 
-def _family_of(slice_: Object) -> Family:
+def _group_of(slice_: Object) -> SliceGroup:
     return slice_["addressType"], tuple(_port(port) for port in slice_.get("ports") or ())
 
 
-def _slice(endpoints: Object, metadata: Object, family: Family, found: Sequence[Object]) -> Object:
-    own = endpoints["metadata"]
-    labels = {key: value for key, value in (own.get("labels") or {}).items() if key not in (MANAGED_BY, SERVICE_LABEL)}
-    annotations = {key: value for key, value in (own.get("annotations") or {}).items() if key not in (TRIGGER_TIME, LAST_APPLIED)}
-    fresh = {**metadata, "labels": {**labels, MANAGED_BY: MANAGER, SERVICE_LABEL: own["name"]}}
-    fresh.pop("annotations", None)
+def _build_slice(endpoints: Object, metadata: Object, group: SliceGroup, slice_endpoints: Sequence[Object]) -> Object:
+    """Build a mirrored slice. ``metadata`` is that of an existing slice, or the generateName and namespace of a new one."""
+    address_type, port_keys = group
+    source_metadata = endpoints["metadata"]
+    labels = {key: value for key, value in (source_metadata.get("labels") or {}).items() if key not in (MANAGED_BY, SERVICE_LABEL)}
+    annotations = {
+        key: value for key, value in (source_metadata.get("annotations") or {}).items() if key not in (TRIGGER_TIME, LAST_APPLIED)
+    }
+    new_metadata = {**metadata, "labels": {**labels, MANAGED_BY: MANAGER, SERVICE_LABEL: source_metadata["name"]}}
+    new_metadata.pop("annotations", None)
     if annotations:
-        fresh["annotations"] = annotations
-    fresh["ownerReferences"] = [controller_reference(endpoints)]
+        new_metadata["annotations"] = annotations
+    new_metadata["ownerReferences"] = [controller_reference(endpoints)]
     ports = [
-        {"name": name, "protocol": protocol, "port": number, **({"appProtocol": application} if application else {})}
-        for name, protocol, number, application in family[1]
+        {"name": name, "protocol": protocol, "port": number, **({"appProtocol": app_protocol} if app_protocol else {})}
+        for name, protocol, number, app_protocol in port_keys
     ]
     return {
         "kind": "EndpointSlice",
         "apiVersion": "discovery.k8s.io/v1",
-        "metadata": fresh,
-        "addressType": family[0],
-        "endpoints": list(found),
+        "metadata": new_metadata,
+        "addressType": address_type,
+        "endpoints": list(slice_endpoints),
         "ports": ports or None,
     }
 
 
-def _says_other(fresh: Object, slice_: Object) -> bool:
-    return any(fresh["metadata"].get(field) != slice_["metadata"].get(field) for field in ("labels", "annotations"))
+def _metadata_differs(new_slice: Object, slice_: Object) -> bool:
+    return any(new_slice["metadata"].get(field) != slice_["metadata"].get(field) for field in ("labels", "annotations"))
 
 
 def _delete(slice_: Object) -> Request:

@@ -35,7 +35,7 @@ RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY, HEADLESS_LABEL))
 
 @told_by(SERVICE_ENDPOINTS)
 def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Services whose endpoints the event touched."""
+    """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
     return view.derived(ServiceEndpoints).touched
 
 
@@ -58,32 +58,33 @@ class EndpointSliceController(ControllerBase):
             self._triggers.forget(key)
             return DONE
         service = state.service
-        trigger = self._triggers.changed(key, state, view)
+        trigger_time = self._triggers.take_earliest(key, state, view)
         requests: list[Request] = []
         for family in state.families.values():
-            requests += _family_requests(service, family, trigger)
+            requests += _family_requests(service, family, trigger_time)
         requests += [delete(SLICES, service["metadata"]["namespace"], name.partition("/")[2]) for name in state.unsupported]
         if service["metadata"].get("deletionTimestamp"):
             requests = [request for request in requests if request.verb != "create"]
         return Result(requests)
 
 
-def _family_requests(service: Object, family: Family, trigger: str) -> list[Request]:
+def _family_requests(service: Object, family: Family, trigger_time: str) -> list[Request]:
+    """Return the writes for the slices of one IP family. ``trigger_time`` is the value of their trigger time annotation, or ""."""
     uid, namespace = service["metadata"]["uid"], service["metadata"]["namespace"]
-    foreign = frozenset(key for key, slice_ in family.slices.items() if not _is_owned(slice_, uid))
-    found = plan(family, foreign)
+    stale_owner_slices = frozenset(key for key, slice_ in family.slices.items() if not _is_owned(slice_, uid))
+    planned = plan(family, stale_owner_slices)
     requests: list[Request] = []
-    for ports, endpoints in found.create:
-        requests.append(create(SLICES, namespace, new_slice(service, family.type, ports, endpoints, trigger)))
-    written = set()
-    for key, ports, endpoints in found.update:
-        written.add(key)
-        requests.append(update(SLICES, _rewritten(service, family.slices[key], ports, endpoints, trigger)))
+    for ports, endpoints in planned.create:
+        requests.append(create(SLICES, namespace, new_slice(service, family.type, ports, endpoints, trigger_time)))
+    updated_keys = set()
+    for key, ports, endpoints in planned.update:
+        updated_keys.add(key)
+        requests.append(update(SLICES, _with_contents(service, family.slices[key], ports, endpoints, trigger_time)))
     labels = slice_labels(service)
     for key, slice_ in family.slices.items():
-        if key not in written and key not in found.delete and slice_["metadata"].get("labels") != labels:
+        if key not in updated_keys and key not in planned.delete and slice_["metadata"].get("labels") != labels:
             requests.append(update(SLICES, {**slice_, "metadata": {**slice_["metadata"], "labels": labels}}))
-    requests += [delete(SLICES, namespace, key.partition("/")[2]) for key in found.delete]
+    requests += [delete(SLICES, namespace, key.partition("/")[2]) for key in planned.delete]
     return requests
 
 
@@ -93,30 +94,30 @@ def _is_owned(slice_: Object, uid: str) -> bool:
 
 def slice_labels(service: Object) -> dict[str, str]:
     """Return the labels of a Service's slices: its own labels plus service-name, managed-by and headless."""
-    own = service["metadata"].get("labels") or {}
-    labels = {key: value for key, value in own.items() if key not in RESERVED_LABELS}
+    service_labels = service["metadata"].get("labels") or {}
+    labels = {key: value for key, value in service_labels.items() if key not in RESERVED_LABELS}
     if service["spec"].get("clusterIP") == "None":
         labels[HEADLESS_LABEL] = ""
     return {**labels, MANAGED_BY: MANAGER, SERVICE_LABEL: service["metadata"]["name"]}
 
 
 def ports_value(ports: PortsKey) -> list[Object] | None:
-    """The ports of a slice as the API has them; none at all is null."""
-    found = []
-    for name, protocol, number, application in ports:
+    """Return a slice's ``ports`` field in API form, or None if there are no ports."""
+    api_ports = []
+    for name, protocol, number, app_protocol in ports:
         port: Object = {"name": name, "protocol": protocol, "port": number}
-        if application:
-            port["appProtocol"] = application
-        found.append(port)
-    return found or None
+        if app_protocol:
+            port["appProtocol"] = app_protocol
+        api_ports.append(port)
+    return api_ports or None
 
 
-def new_slice(service: Object, type_: str, ports: PortsKey, endpoints: list[Object], trigger: str) -> Object:
-    """A slice to create, fields in upstream's order."""
+def new_slice(service: Object, type_: str, ports: PortsKey, endpoints: list[Object], trigger_time: str) -> Object:
+    """Build a slice to create, with its fields in upstream's order."""
     name = service["metadata"]["name"]
     metadata: Object = {"generateName": f"{name}-", "namespace": service["metadata"]["namespace"], "labels": slice_labels(service)}
-    if trigger:
-        metadata["annotations"] = {TRIGGER_TIME: trigger}
+    if trigger_time:
+        metadata["annotations"] = {TRIGGER_TIME: trigger_time}
     metadata["ownerReferences"] = [controller_reference(service)]
     return {
         "kind": "EndpointSlice",
@@ -128,12 +129,12 @@ def new_slice(service: Object, type_: str, ports: PortsKey, endpoints: list[Obje
     }
 
 
-def _rewritten(service: Object, slice_: Object, ports: PortsKey, endpoints: list[Object], trigger: str) -> Object:
-    """Return an existing slice with new contents. The trigger time annotation is replaced, or removed if ``trigger`` is empty."""
+def _with_contents(service: Object, slice_: Object, ports: PortsKey, endpoints: list[Object], trigger_time: str) -> Object:
+    """Return an existing slice with new contents. The trigger time annotation is replaced, or removed if ``trigger_time`` is empty."""
     metadata = {**slice_["metadata"], "labels": slice_labels(service)}
     annotations = {key: value for key, value in (metadata.pop("annotations", None) or {}).items() if key != TRIGGER_TIME}
-    if trigger:
-        annotations[TRIGGER_TIME] = trigger
+    if trigger_time:
+        annotations[TRIGGER_TIME] = trigger_time
     if annotations:
         metadata["annotations"] = annotations
     return {**slice_, "metadata": metadata, "endpoints": endpoints or None, "ports": ports_value(ports)}
@@ -146,10 +147,10 @@ class TriggerTimes:
     """
 
     def __init__(self) -> None:
-        self._pods: dict[str, dict[str, str]] = {}
-        self._services: dict[str, str] = {}
+        self._pods: dict[str, dict[str, str]] = {}  # Service key -> Pod key -> the Pod's last seen trigger time
+        self._services: dict[str, str] = {}  # Service key -> its last seen creation time
 
-    def changed(self, key: str, state: ServiceState, view: View) -> str:
+    def take_earliest(self, key: str, state: ServiceState, view: View) -> str:
         """Return the earliest trigger time that is new since the last call, or ""."""
         created = state.service["metadata"].get("creationTimestamp", "")
         times = [created] if created > self._services.get(key, "") else []

@@ -27,12 +27,12 @@ CAPACITY = 1000
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
 MANAGED_BY, MANAGER = "endpoints.kubernetes.io/managed-by", "endpoint-controller"
 Port = tuple[str, str, int, str]  # name, protocol, port, appProtocol
-Groups = dict[PortsKey, tuple[list[Object], list[Object]]]  # the ready and the other addresses of Pods with the same ports
+AddressesByPorts = dict[PortsKey, tuple[list[Object], list[Object]]]  # ports -> (ready addresses, not-ready addresses)
 
 
 @told_by(SERVICE_ENDPOINTS)
 def to_services(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Services whose endpoints the event touched."""
+    """Enqueue the Services that the event affected, as recorded by the ``ServiceEndpoints`` index."""
     return view.derived(ServiceEndpoints).touched
 
 
@@ -52,34 +52,34 @@ class EndpointsController(ControllerBase):
     rationed = frozenset((RESOURCE,))
 
     def __init__(self) -> None:
-        self._listings: dict[str, Listing] = {}  # by Service key
+        self._address_indexes: dict[str, Listing] = {}  # by Service key
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Bring the Endpoints of a Service up to date, or delete those of a Service that is gone. O(Pods that changed)."""
-        known = view.get(RESOURCE, key)
+        existing = view.get(RESOURCE, key)
         namespace, _, name = key.partition("/")
         if view.get("services", key) is None:
-            self._listings.pop(key, None)
-            return DONE if known is None else Result([delete(RESOURCE, namespace, name)])
+            self._address_indexes.pop(key, None)
+            return DONE if existing is None else Result([delete(RESOURCE, namespace, name)])
         state = view.derived(ServiceEndpoints).by_key.get(key)
         if state is None:
             return DONE
         service = state.service
-        listing = self._listings.setdefault(key, Listing())
-        trigger = listing.update(state, view)
-        subsets, total = subsets_of(listing.by_ports)
-        metadata = (known or {}).get("metadata") or {"name": name, "namespace": namespace}
+        address_index = self._address_indexes.setdefault(key, Listing())
+        trigger_time = address_index.update(state, view)
+        subsets, total = subsets_of(address_index.by_ports)
+        metadata = (existing or {}).get("metadata") or {"name": name, "namespace": namespace}
         labels = labels_of(service)
         annotations = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != OVER_CAPACITY}
         if total > CAPACITY:
             annotations[OVER_CAPACITY] = "truncated"
-        was = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != TRIGGER_TIME}
-        same = {field: text for field, text in annotations.items() if field != TRIGGER_TIME} == was
-        if known is not None and (known.get("subsets") or []) == subsets and metadata.get("labels") == labels and same:
+        old_annotations = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != TRIGGER_TIME}
+        same_annotations = {field: text for field, text in annotations.items() if field != TRIGGER_TIME} == old_annotations
+        if existing is not None and (existing.get("subsets") or []) == subsets and metadata.get("labels") == labels and same_annotations:
             return DONE
         annotations.pop(TRIGGER_TIME, None)
-        if trigger:
-            annotations[TRIGGER_TIME] = trigger
+        if trigger_time:
+            annotations[TRIGGER_TIME] = trigger_time
         metadata = {**metadata, "labels": labels}
         metadata.pop("annotations", None)
         if annotations:
@@ -87,25 +87,29 @@ class EndpointsController(ControllerBase):
         endpoints: Object = {"kind": "Endpoints", "apiVersion": "v1", "metadata": metadata}
         if subsets:
             endpoints["subsets"] = subsets
-        return Result([update(RESOURCE, endpoints) if known is not None else create(RESOURCE, namespace, endpoints)])
+        return Result([update(RESOURCE, endpoints) if existing is not None else create(RESOURCE, namespace, endpoints)])
 
 
 class Listing:
     """The sorted addresses of a Service's primary IP family, updated incrementally."""
 
-    __slots__ = ("_listed", "_state", "_times", "by_ports")
+    __slots__ = ("_entries", "_state", "_times", "by_ports")
 
     def __init__(self) -> None:
-        self.by_ports: Groups = {}
+        self.by_ports: AddressesByPorts = {}
         self._state: ServiceState | None = None  # replaced whenever the Service's spec changes
-        self._listed: dict[str, tuple[PortsKey, bool, Object]] = {}  # Pod key -> its ports, whether it is not ready, its address
+        self._entries: dict[str, tuple[PortsKey, bool, Object]] = {}  # Pod key -> its ports, whether it is not ready, its address
         self._times: dict[str, str] = {}  # Pod key, or "" for the Service -> when it last changed
 
     def update(self, state: ServiceState, view: View) -> str:
         """Apply pending changes and return the oldest one's trigger time (see TriggerTimes), or "" if there is none."""
-        family, before = next(iter(state.families.values())), self._times
+        family = next(iter(state.families.values()))
+        previous_times = self._times
         if state is not self._state:
-            self._state, self.by_ports, self._listed, self._times = state, {}, {}, {}
+            self._state = state
+            self.by_ports = {}
+            self._entries = {}
+            self._times = {}
         times = {"": state.service["metadata"].get("creationTimestamp", "")}
         for key in family.take_changes():
             self._remove(key)
@@ -116,7 +120,7 @@ class Listing:
                 self._times.pop(key, None)
             else:
                 times[key] = (ready_condition(pod) or {}).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp", "")
-        oldest: str = min((time for key, time in times.items() if time > before.get(key, "")), default="")
+        oldest: str = min((time for key, time in times.items() if time > previous_times.get(key, "")), default="")
         self._times.update(times)
         return oldest
 
@@ -125,13 +129,16 @@ class Listing:
         if conditions["terminating"] and not spec.get("publishNotReadyAddresses"):
             return
         if endpoint.ports or (spec.get("clusterIP") == "None" and not spec.get("ports")):
-            ports, place, address = self._listed[key] = endpoint.ports, not conditions["ready"], _address(endpoint.value)
-            insort(self.by_ports.setdefault(ports, ([], []))[place], address, key=_by_ip)
+            is_not_ready = not conditions["ready"]
+            address = _address(endpoint.value)
+            self._entries[key] = (endpoint.ports, is_not_ready, address)
+            address_lists = self.by_ports.setdefault(endpoint.ports, ([], []))
+            insort(address_lists[is_not_ready], address, key=_by_ip)
 
     def _remove(self, key: str) -> None:
-        if key in self._listed:
-            ports, place, address = self._listed.pop(key)
-            addresses = self.by_ports[ports][place]
+        if key in self._entries:
+            ports, is_not_ready, address = self._entries.pop(key)
+            addresses = self.by_ports[ports][is_not_ready]
             del addresses[bisect_left(addresses, _by_ip(address), key=_by_ip)]
             if not any(self.by_ports[ports]):
                 del self.by_ports[ports]
@@ -145,30 +152,31 @@ def labels_of(service: Object) -> dict[str, str]:
     return {**labels, MANAGED_BY: MANAGER}
 
 
-def subsets_of(by_ports: Groups) -> tuple[list[Object], int]:
-    """The subsets, and how many addresses there would be without the limit."""
-    found = _packed(by_ports)
-    total = sum(len(subset.get(field) or ()) for subset in found for field in ("addresses", "notReadyAddresses"))
-    return (found if total <= CAPACITY else _truncated(found)), total
+def subsets_of(by_ports: AddressesByPorts) -> tuple[list[Object], int]:
+    """Return the subsets, truncated to 1000 addresses, and the number of addresses before truncation."""
+    subsets = _repack_subsets(by_ports)
+    total = sum(len(subset.get(field) or ()) for subset in subsets for field in ("addresses", "notReadyAddresses"))
+    return (subsets if total <= CAPACITY else _truncated(subsets)), total
 
 
-def _packed(by_ports: Groups) -> list[Object]:
+def _repack_subsets(by_ports: AddressesByPorts) -> list[Object]:
     """Build one subset for each group of ports that the same Pods expose.
 
-    Upstream orders subsets by a hash of all that is in them, uids included.
+    As upstream, the subsets are ordered by a hash of their whole content, including Pod uids.
     """
-    together: dict[tuple[PortsKey, ...], list[Port]] = {((),): []} if () in by_ports else {}
+    # Keys of ``by_ports`` -> the ports that exactly those groups of Pods expose. Pods without any port get a subset without ports.
+    ports_by_groups: dict[tuple[PortsKey, ...], list[Port]] = {((),): []} if () in by_ports else {}
     for port in dict.fromkeys(port for ports in by_ports for port in ports):
-        together.setdefault(tuple(ports for ports in by_ports if port in ports), []).append(port)
-    found = []
-    for groups, ports in together.items():
-        ready, not_ready = (_merged([by_ports[group][place] for group in groups]) for place in (0, 1))
-        found.append(_subset(ports, ready, not_ready))
-    return sorted(found, key=_hash) if len(found) > 1 else found
+        ports_by_groups.setdefault(tuple(ports for ports in by_ports if port in ports), []).append(port)
+    subsets = []
+    for groups, ports in ports_by_groups.items():
+        ready, not_ready = (_merged([by_ports[group][index] for group in groups]) for index in (0, 1))
+        subsets.append(_subset(ports, ready, not_ready))
+    return sorted(subsets, key=_hash) if len(subsets) > 1 else subsets
 
 
 def _merged(lists: list[list[Object]]) -> list[Object]:
-    """Sorted addresses as one new list."""
+    """Merge sorted address lists into one new sorted list."""
     return lists[0].copy() if len(lists) == 1 else sorted(chain(*lists), key=_by_ip)
 
 
@@ -200,43 +208,45 @@ def _by_ip(address: Object) -> tuple[str, str]:
 
 
 def _port(port: Port) -> Object:
-    name, protocol, number, application = port
+    name, protocol, number, app_protocol = port
     value: Object = {"name": name} if name else {}
     value |= {"port": number, "protocol": protocol}
-    return {**value, "appProtocol": application} if application else value
+    return {**value, "appProtocol": app_protocol} if app_protocol else value
 
 
 def port_hash(port: Port) -> bytes:
-    """Upstream orders ports by the MD5 of Go's dump of each."""
-    name, protocol, number, application = port
-    application_text = f"(*string)({application})" if application else "(*string)<nil>"
-    text = f"(v1.EndpointPort){{Name:(string){name} Port:(int32){number} Protocol:(v1.Protocol){protocol} AppProtocol:{application_text}}}"
+    """Return the sort key of a port. Upstream orders ports by the MD5 hash of a dump of the Go struct."""
+    name, protocol, number, app_protocol = port
+    app_protocol_text = f"(*string)({app_protocol})" if app_protocol else "(*string)<nil>"
+    text = f"(v1.EndpointPort){{Name:(string){name} Port:(int32){number} Protocol:(v1.Protocol){protocol} AppProtocol:{app_protocol_text}}}"
     return md5(text.encode(), usedforsecurity=False).digest()
 
 
 def _truncated(subsets: list[Object]) -> list[Object]:
-    """At most 1000 addresses, ready ones first, the same share of every subset."""
+    """Truncate the subsets to 1000 addresses in total. Ready addresses take priority, and each subset keeps the same fraction."""
     kept: list[Object] = []
-    room = CAPACITY
     ready_total = sum(len(subset.get("addresses") or ()) for subset in subsets)
+    not_ready_total = sum(len(subset.get("notReadyAddresses") or ()) for subset in subsets)
+    ready_limit = min(CAPACITY, ready_total)
     for field, available, total in (
-        ("addresses", min(room, ready_total), ready_total),
-        ("notReadyAddresses", room - min(room, ready_total), sum(len(subset.get("notReadyAddresses") or ()) for subset in subsets)),
+        ("addresses", ready_limit, ready_total),
+        ("notReadyAddresses", CAPACITY - ready_limit, not_ready_total),
     ):
         left = available
-        for place, subset in enumerate(subsets):
+        for index, subset in enumerate(subsets):
             addresses = subset.get(field) or []
-            count = min(left, len(addresses) if total <= available else -(-len(addresses) * available // total))
+            share = len(addresses) if total <= available else -(-len(addresses) * available // total)  # rounded up
+            count = min(left, share)
             left -= count
             if field == "addresses":
                 kept.append({"ports": subset.get("ports")})
             if count:
-                kept[place][field] = addresses[:count]
-    found = []
+                kept[index][field] = addresses[:count]
+    result = []
     for subset in kept:
         if subset.get("addresses") or subset.get("notReadyAddresses"):
-            found.append({field: subset[field] for field in ("addresses", "notReadyAddresses", "ports") if subset.get(field)})
-    return found
+            result.append({field: subset[field] for field in ("addresses", "notReadyAddresses", "ports") if subset.get(field)})
+    return result
 
 
 CONTROLLER = EndpointsController

@@ -22,7 +22,7 @@ def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[s
     return (key_of(new),)
 
 
-def gone_claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def deleted_claim_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the Pods that use a deleted PVC."""
     return tuple(view.indexed("pods", "claim", key_of(old))) if new is None and old is not None else ()
 
@@ -33,7 +33,7 @@ class EphemeralVolumeController(ControllerBase):
     name = "ephemeral-volume-controller"
     component = "ephemeral_volume"
     resource = "pods"
-    watches: Mapping[str, Mapper] = {"pods": pod_to_key, CLAIMS: gone_claim_to_pods}
+    watches: Mapping[str, Mapper] = {"pods": pod_to_key, CLAIMS: deleted_claim_to_pods}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -41,27 +41,28 @@ class EphemeralVolumeController(ControllerBase):
         pod = view.get("pods", key)
         if pod is None or pod["metadata"].get("deletionTimestamp"):
             return DONE
-        namespace, requests = pod["metadata"]["namespace"], []
+        namespace = pod["metadata"]["namespace"]
+        requests: list[Request] = []
         intents: list[Intent] = []
         for volume in pod["spec"].get("volumes") or ():
             if "ephemeral" not in volume:
                 continue
             name = f"{pod['metadata']['name']}-{volume['name']}"
-            known = view.get(CLAIMS, f"{namespace}/{name}")
-            if known is None:
-                requests.append(_creation(pod, name, volume["ephemeral"]["volumeClaimTemplate"]))
-            elif not is_controlled_by(known, pod):
+            existing = view.get(CLAIMS, f"{namespace}/{name}")
+            if existing is None:
+                requests.append(_create_claim_request(pod, name, volume["ephemeral"]["volumeClaimTemplate"]))
+            elif not is_controlled_by(existing, pod):
                 text = f"PVC {namespace}/{name} was not created for pod {key} (pod is not owner)"
                 intents.append(EventIntent(pod, "Warning", "EphemeralVolumeNotOwned", text))
         return Result([*intents, Burst(requests)]) if requests else Result(intents)
 
 
-def _creation(pod: Object, name: str, template: Object) -> Request:
-    own = template.get("metadata") or {}
+def _create_claim_request(pod: Object, name: str, template: Object) -> Request:
+    template_metadata = template.get("metadata") or {}
     metadata: Object = {"name": name, "namespace": pod["metadata"]["namespace"]}
     for field in ("labels", "annotations"):
-        if own.get(field):
-            metadata[field] = own[field]
+        if template_metadata.get(field):
+            metadata[field] = template_metadata[field]
     metadata["ownerReferences"] = [controller_reference(pod)]
     claim = {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
     return create(CLAIMS, metadata["namespace"], claim)

@@ -1,14 +1,16 @@
-"""Carry out the actions of one reconcile: send requests, record Events, and requeue the key.
+"""Executes the actions that one reconcile returned: sends API requests, records Events, and requeues the key.
 
-Any ApiError, including a conflict, requeues the key with back-off. A key that wrote stays in progress for ``busy_ns``, which stands for
-the round trips, so changes that arrive meanwhile cause one more reconcile. Upstream rate-limits all of a client's requests. Here only a
-controller's ``rationed`` updates, such as statuses and EndpointSlices, are limited: under load they lag as upstream's do, while Pods
-are created and deleted at once.
+``Worker`` creates an ``Execution`` for each reconcile that returns actions. Any ApiError, including a conflict, requeues the key with
+back-off. After a write, the key stays in progress for the manager's ``busy_ns``, which models the round trips, so all changes that arrive
+meanwhile cause a single further reconcile.
+
+Upstream rate-limits all of a client's requests. Here each controller names the resources whose updates are limited, such as statuses and
+EndpointSlices. Under load those lag as upstream's do, while Pods are created and deleted without delay.
 
 Upstream: pkg/controller/controller_utils.go (slowStartBatch).
 """
 
-from __future__ import annotations  # else each closure evaluates and keeps its own
+from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -25,8 +27,9 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.controllers.worker import Worker
 
-TURN_NS = 250 * MILLISECOND  # keys that the rate limiter delays for longer are released together, at multiples of this
-READS = ("get", "list")
+RELEASE_INTERVAL_NS = 250 * MILLISECOND  # longer rate-limiter delays are rounded up to end on a multiple of this interval
+READ_VERBS = ("get", "list")
+# The controllers that upstream makes wait for their own Pod creations and deletions, even before Kubernetes 1.36.
 WITH_POD_EXPECTATIONS = ("daemonset-controller", "job-controller", "replicaset-controller", "replicationcontroller-controller")
 
 
@@ -34,153 +37,162 @@ class Execution:
     """The actions of one reconcile in progress. Responses may arrive at once or later. A key has at most one execution."""
 
     __slots__ = (
-        "again",
-        "batch_size",
-        "burst",
-        "burst_error",
+        "batch",
+        "batch_error",
         "error",
-        "has_turn",
+        "has_reserved_token",
+        "has_written",
         "intents",
+        "is_stepping",
         "key",
         "outstanding",
-        "position",
-        "reports",
-        "stepping",
+        "requeue",
+        "round_size",
+        "sent_count",
+        "uncharged_updates",
         "wait_ns",
         "worker",
-        "written",
-        "wrote",
+        "written_revisions",
     )
 
-    def __init__(self, worker: Worker, key: str, result: Result, has_turn: bool) -> None:
+    def __init__(self, worker: Worker, key: str, result: Result, has_reserved_token: bool) -> None:
         self.worker = worker
         self.key = key
-        self.again = Again(result.requeue_after_ns, result.is_standing) if result.requeue_after_ns is not None else None
+        self.requeue = Again(result.requeue_after_ns, result.is_standing) if result.requeue_after_ns is not None else None
         self.intents: deque[Intent] = deque(result.intents)
-        self.outstanding = 0
-        self.wrote = False
-        self.written: dict[str, int] = {}  # resource -> the highest revision of an answer
-        self.has_turn = has_turn
-        self.reports = 0  # rate-limited updates that are not yet charged
+        self.outstanding = 0  # requests that await a response
+        self.has_written = False
+        self.written_revisions: dict[str, int] = {}  # resource -> the highest resourceVersion that a write returned
+        # Whether an earlier reconcile reserved a rate-limiter token for this key's status update.
+        self.has_reserved_token = has_reserved_token
+        self.uncharged_updates = 0  # rate-limited updates that are not yet charged to the rate limiter
         self.wait_ns = 0  # the delay of a deferred status update
-        self.error: ApiError | None = None  # the first failure: the key is tried again
-        self.stepping = False
-        self.burst: Burst | None = None
-        self.burst_error: ApiError | None = None
-        self.position = 0  # requests of the burst that were sent
-        self.batch_size = 1
+        self.error: ApiError | None = None  # the first failure; if set, the key is retried
+        self.is_stepping = False  # guards against re-entering ``step`` from a synchronous response
+        self.batch: Burst | None = None  # the batch of requests in progress
+        self.batch_error: ApiError | None = None
+        self.sent_count = 0  # how many requests of the batch were sent
+        self.round_size = 1  # how many requests the next round of slow start sends
 
     def step(self) -> None:
         """Carry out actions until a response is outstanding or none are left."""
-        if self.stepping:
+        if self.is_stepping:
             return
-        self.stepping = True
+        self.is_stepping = True
         while not self.outstanding:
-            if self.burst is not None:
-                self._next_batch(self.burst)
+            if self.batch is not None:
+                self._send_next_round(self.batch)
             elif self.intents:
-                self._begin(self.intents.popleft())
+                self._start_action(self.intents.popleft())
             else:
-                self.stepping = False
+                self.is_stepping = False
                 self._finish()
                 return
-        self.stepping = False
+        self.is_stepping = False
 
-    def _begin(self, intent: Intent) -> None:
+    def _start_action(self, intent: Intent) -> None:
         if isinstance(intent, Request):
-            if self.worker.controller.defers_status and self._defer(intent):
+            if self.worker.controller.defers_status and self._defer_status_update(intent):
                 return
             self.outstanding += 1
-            self.worker.link.send(intent, self._answer_to(intent, None))
+            self.worker.link.send(intent, self._prepare_request(intent, None))
         elif isinstance(intent, EventIntent):
             self.worker.recorder.event(intent.regarding, intent.type, intent.reason, intent.message)
         elif isinstance(intent, Again):
-            self.again = intent
+            self.requeue = intent
         else:
-            self.burst, self.burst_error, self.position, self.batch_size = intent, None, 0, 1
+            self.batch = intent
+            self.batch_error = None
+            self.sent_count = 0
+            self.round_size = 1
 
-    def _defer(self, request: Request) -> bool:
-        """Take a token for the status update that ends a reconcile. If that means waiting, requeue the key instead and return True."""
+    def _defer_status_update(self, request: Request) -> bool:
+        """Take a rate-limiter token if ``request`` is the status update that ends the reconcile.
+
+        If the token is not available yet, requeue the key and return True: the caller then drops the request.
+        """
         worker = self.worker
-        if self.has_turn or self.intents or self.error is not None or request.subresource != "status":
+        if self.has_reserved_token or self.intents or self.error is not None or request.subresource != "status":
             return False
         cached = worker.manager.caches.get(request.resource, self.key)
-        if cached is None or cached["metadata"] is not request.obj["metadata"]:  # it also sets an annotation
+        if cached is None or cached["metadata"] is not request.obj["metadata"]:  # the request changes metadata too
             return False
         self.wait_ns = worker.ration.reserve(1, worker.kernel.now_ns)
         if self.wait_ns:
             worker.queue.add(self.key)
         else:
-            self.reports -= 1
+            self.uncharged_updates -= 1  # this update is paid for, but ``_prepare_request`` will count it
         return self.wait_ns > 0
 
-    def _next_batch(self, burst: Burst) -> None:
-        """Send the next 1, 2, 4, ... requests; after a failure, or at the end, close the burst."""
-        requests = burst.requests
-        if self.burst_error is not None or self.position >= len(requests):
-            self.burst = None
-            if burst.after is not None:
-                self.intents.extendleft(reversed(burst.after(self.burst_error)))
+    def _send_next_round(self, batch: Burst) -> None:
+        """Send the next 1, 2, 4, ... requests of the batch. After a failure or the last request, run its ``after`` callback instead."""
+        requests = batch.requests
+        if self.batch_error is not None or self.sent_count >= len(requests):
+            self.batch = None
+            if batch.after is not None:
+                self.intents.extendleft(reversed(batch.after(self.batch_error)))
             return
-        start, self.position = self.position, min(self.position + self.batch_size, len(requests))
-        self.batch_size *= 2
+        start = self.sent_count
+        self.sent_count = min(start + self.round_size, len(requests))
+        self.round_size *= 2
         last = None
-        for request in requests[start : self.position]:
-            if request is not last:  # it is the same one for each of the Pods of a template
-                last, answered = request, self._answer_to(request, burst)
+        for request in requests[start : self.sent_count]:
+            if request is not last:  # all Pods of one template are created with the same request object
+                last = request
+                on_response = self._prepare_request(request, batch)
             self.outstanding += 1
-            self.worker.link.send(request, answered)
+            self.worker.link.send(request, on_response)
 
-    def _answer_to(self, request: Request, burst: Burst | None) -> Callable[[Object | ApiError], None]:
-        """Count a request that is about to be sent, and return the callback for its response."""
+    def _prepare_request(self, request: Request, batch: Burst | None) -> Callable[[Object | ApiError], None]:
+        """Set the user of a request that is about to be sent, count the request, and return the callback for its response."""
         worker = self.worker
         request.user = worker.user
-        if request.verb not in READS:
-            self.wrote = True
+        if request.verb not in READ_VERBS:
+            self.has_written = True
             if request.verb == "update" and request.resource in worker.controller.rationed:
-                self.reports += 1
-        return partial(self._answered, request, burst)
+                self.uncharged_updates += 1
+        return partial(self._on_response, request, batch)
 
-    def _answered(self, request: Request, burst: Burst | None, outcome: Object | ApiError) -> None:
+    def _on_response(self, request: Request, batch: Burst | None, outcome: Object | ApiError) -> None:
         self.outstanding -= 1
         if not isinstance(outcome, ApiError):
-            self._note(request, outcome)
-            if burst is not None:
-                if burst.event is not None:
-                    regarding, type_, reason, message = burst.event
+            self._record_write(request, outcome)
+            if batch is not None:
+                if batch.event is not None:
+                    regarding, type_, reason, message = batch.event
                     self.worker.recorder.event(regarding, type_, reason, message + (request.name or outcome["metadata"]["name"]))
-                if burst.on_success is not None:
-                    self._take(burst.on_success(outcome))
+                if batch.on_success is not None:
+                    self._add_follow_ups(batch.on_success(outcome))
         elif not _is_harmless(request, outcome):
-            self._failed(burst, outcome)
-        if not (self.outstanding or self.stepping):
+            self._on_failure(batch, outcome)
+        if not (self.outstanding or self.is_stepping):
             self.step()
 
-    def _failed(self, burst: Burst | None, error: ApiError) -> None:
-        if burst is not None and error.reason in burst.expected:
-            if burst.on_failure is not None:
-                self._take(burst.on_failure(error))
+    def _on_failure(self, batch: Burst | None, error: ApiError) -> None:
+        if batch is not None and error.reason in batch.expected:
+            if batch.on_failure is not None:
+                self._add_follow_ups(batch.on_failure(error))
             return
         if self.error is None:
             self.error = error
-        if burst is None:
+        if batch is None:
             self.intents.clear()
             return
-        if self.burst_error is None:
-            self.burst_error = error
+        if self.batch_error is None:
+            self.batch_error = error
             self.intents.clear()
-        if burst.on_failure is not None:
-            self._take(burst.on_failure(error))
+        if batch.on_failure is not None:
+            self._add_follow_ups(batch.on_failure(error))
 
-    def _take(self, intents: Iterable[Intent]) -> None:
-        """Record events at once; requests wait for the end of the burst."""
+    def _add_follow_ups(self, intents: Iterable[Intent]) -> None:
+        """Handle the actions that a batch's callback returned: record Events now, and queue the others until the batch has ended."""
         for intent in intents:
             if isinstance(intent, EventIntent):
                 self.worker.recorder.event(intent.regarding, intent.type, intent.reason, intent.message)
             else:
                 self.intents.append(intent)
 
-    def _note(self, request: Request, outcome: Object) -> None:
+    def _record_write(self, request: Request, outcome: Object) -> None:
         """Record a successful write, so that the key waits until the caches show it."""
         worker = self.worker
         if not worker.reads_own_writes and not (request.resource == "pods" and worker.user in WITH_POD_EXPECTATIONS):
@@ -192,33 +204,38 @@ class Execution:
             if uid:
                 object_key = meta.key(request.namespace, request.name)
                 worker.expectations.deleted(self.key, resource, object_key, uid, worker.kernel.now_ns)
-        elif verb not in READS and verb != "deletecollection":
+        elif verb not in READ_VERBS and verb != "deletecollection":
             revision = int(metadata.get("resourceVersion") or 0)
-            if revision > self.written.get(resource, 0):
-                self.written[resource] = revision
+            if revision > self.written_revisions.get(resource, 0):
+                self.written_revisions[resource] = revision
 
-    def _next_turn_ns(self) -> int:
-        """Charge the updates to the rate limiter, and return the key's delay. A throttled key also takes a token for its next status."""
+    def _rate_limit_delay_ns(self) -> int:
+        """Charge the updates to the rate limiter, and return how long the key must wait before its next reconcile.
+
+        If the controller defers status updates, a key that must wait also reserves a token for its next status update.
+        """
         worker, now_ns = self.worker, self.worker.kernel.now_ns
-        wait_ns = worker.ration.reserve(self.reports, now_ns) if self.reports else self.wait_ns
+        wait_ns = worker.ration.reserve(self.uncharged_updates, now_ns) if self.uncharged_updates else self.wait_ns
         if wait_ns and worker.controller.defers_status:
-            worker.reserved.add(self.key)
-            if not self.has_turn and not self.wait_ns:
+            worker.keys_with_token.add(self.key)
+            if not self.has_reserved_token and not self.wait_ns:
                 wait_ns = worker.ration.reserve(1, now_ns)
-        return wait_ns + -(now_ns + wait_ns) % TURN_NS if wait_ns > TURN_NS else wait_ns
+        if wait_ns > RELEASE_INTERVAL_NS:
+            wait_ns += -(now_ns + wait_ns) % RELEASE_INTERVAL_NS  # round up, so that delayed keys are released together
+        return wait_ns
 
     def _finish(self) -> None:
         worker, queue, key = self.worker, self.worker.queue, self.key
-        for resource, revision in self.written.items():
+        for resource, revision in self.written_revisions.items():
             worker.expectations.written(key, resource, revision, worker.kernel.now_ns)
-        again = self.again
-        if self.error is not None or (again is not None and again.delay_ns is None):
+        requeue = self.requeue
+        if self.error is not None or (requeue is not None and requeue.delay_ns is None):
             queue.add_rate_limited(key)
         else:
             queue.forget(key)
             # This reconcile's delay replaces that of the one before.
-            queue.set_after(key, None if again is None else again.delay_ns, again is not None and again.is_standing)
-        busy_ns = max(self._next_turn_ns(), worker.manager.busy_ns if self.wrote else 0)
+            queue.set_after(key, None if requeue is None else requeue.delay_ns, requeue is not None and requeue.is_standing)
+        busy_ns = max(self._rate_limit_delay_ns(), worker.manager.busy_ns if self.has_written else 0)
         if busy_ns:
             worker.kernel.after(busy_ns, queue.done, key)
         else:

@@ -1,8 +1,8 @@
 """The garbage collector: deletes objects whose owners are gone, and completes foreground and orphan deletions.
 
 An object with no remaining owner is deleted, with the propagation policy that its finalizers imply. One with a live owner only loses its
-dangling references. A dependent of an owner in foreground deletion is deleted first, in the foreground if it has dependents too. An owner's
-absence is confirmed with a live GET, since the cache may be stale, and is then cached by uid.
+dangling references. A dependent of an owner in foreground deletion is deleted first, in the foreground if it has dependents too. The
+informer cache may be stale, so an owner's absence is confirmed with an uncached GET, and the result is then cached by uid.
 
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
@@ -27,11 +27,11 @@ from kubesim.controllers.owner_graph import (
 from kubesim.controllers.view import OWNER_GRAPH
 from kubesim.types import Object
 
-ABSENT_MAX = 500
+ABSENT_CACHE_SIZE = 500
 
 
 @told_by(OWNER_GRAPH)
-def touched(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_graph_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the keys that the owner graph produced for this event."""
     return view.derived(OwnerGraph).touched
 
@@ -41,25 +41,25 @@ class GarbageCollector(ControllerBase):
 
     name = "garbage-collector-controller"
     resource = ""
-    watches: Mapping[str, Mapper] = dict.fromkeys(watched_resources(), touched)
+    watches: Mapping[str, Mapper] = dict.fromkeys(watched_resources(), enqueue_graph_keys)
     derives: Sequence[Callable[[Any], Any]] = (OwnerGraph,)
 
     def __init__(self, presumed: Container[str] = ()) -> None:
-        self._presumed = presumed  # uids of owners that a dump left out
-        self._absent: dict[str, None] = {}  # uids of owners that a live GET showed to be gone
+        self._presumed = presumed  # uids of owners that are presumed to exist although a cluster dump left them out
+        self._absent: dict[str, None] = {}  # uids of owners that an uncached GET showed to be gone
 
-    def custom(self, resource: str) -> Mapper:
+    def custom_resource_mapper(self, resource: str) -> Mapper:
         """Watch every custom resource, since any can be an owner or a dependent."""
-        return touched
+        return enqueue_graph_keys
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Process one object: orphan its dependents, finish its foreground deletion, or check its owners."""
-        what, resource, object_key = key.split(" ", 2)
+        task, resource, object_key = key.split(" ", 2)
         obj = view.get(resource, object_key)
         if obj is None:
             return DONE
         graph = view.derived(OwnerGraph)
-        if what == "orphan":
+        if task == "orphan":
             return _orphan(resource, obj, graph, view)
         if is_waiting_for_dependents(obj):
             return _wait_for_dependents(resource, obj, graph, view)
@@ -70,64 +70,71 @@ class GarbageCollector(ControllerBase):
     def _collect(self, resource: str, obj: Object, graph: OwnerGraph, view: View) -> Result:
         """Classify the owners as live, waiting for dependents, or gone. GET those that are missing from the cache."""
         namespace = obj["metadata"].get("namespace", "")
-        solid: list[Object] = []
+        live: list[Object] = []
         waiting: list[Object] = []
-        gone: list[Object] = []
+        dangling: list[Object] = []
         unknown: list[tuple[Object, Request]] = []
         for reference in obj["metadata"].get("ownerReferences") or ():
-            place = graph.owner_of(reference, namespace)
-            if place is None:
+            location = graph.owner_of(reference, namespace)
+            if location is None:
                 return DONE  # an unresolvable owner reference blocks collection
-            owner = view.get(*place)
+            owner_resource, owner_key = location
+            owner = view.get(owner_resource, owner_key)
             if owner is not None and owner["metadata"]["uid"] == reference["uid"]:
-                (waiting if is_waiting_for_dependents(owner) else solid).append(reference)
+                if is_waiting_for_dependents(owner):
+                    waiting.append(reference)
+                else:
+                    live.append(reference)
             elif reference["uid"] in self._presumed:
-                solid.append(reference)
+                live.append(reference)
             elif reference["uid"] in self._absent:
-                gone.append(reference)
+                dangling.append(reference)
             else:
-                unknown.append((reference, get(place[0], namespace if "/" in place[1] else "", reference["name"])))
+                unknown.append((reference, get(owner_resource, namespace if "/" in owner_key else "", reference["name"])))
         if unknown:
             return Result([self._ask(reference, request) for reference, request in unknown])
-        return Result(_consequence(resource, obj, solid, waiting, gone, graph, view))
+        return Result(_collection_requests(resource, obj, live, waiting, dangling, graph, view))
 
     def _ask(self, reference: Object, request: Request) -> Burst:
         """GET an owner that is missing from the cache, note whether it is gone, and requeue the dependent."""
         uid = reference["uid"]
 
-        def found(owner: Object) -> Sequence[Intent]:
+        def on_found(owner: Object) -> Sequence[Intent]:
             if owner["metadata"]["uid"] != uid:
-                self._remember(uid)
+                self._mark_absent(uid)
                 return [Again(0)]
             return [Again()]  # the cache is stale: retry with back-off
 
-        def missing(_: ApiError) -> Sequence[Intent]:
-            self._remember(uid)
+        def on_not_found(_: ApiError) -> Sequence[Intent]:
+            self._mark_absent(uid)
             return [Again(0)]
 
-        return Burst([request], found, missing, expected=("NotFound",))
+        return Burst([request], on_found, on_not_found, expected=("NotFound",))
 
-    def _remember(self, uid: str) -> None:
-        make_room(self._absent, ABSENT_MAX)
+    def _mark_absent(self, uid: str) -> None:
+        make_room(self._absent, ABSENT_CACHE_SIZE)
         self._absent[uid] = None
 
 
-def _consequence(
+def _collection_requests(
     resource: str,
     obj: Object,
-    solid: Sequence[Object],
+    live: Sequence[Object],
     waiting: Sequence[Object],
-    gone: Sequence[Object],
+    dangling: Sequence[Object],
     graph: OwnerGraph,
     view: View,
 ) -> Sequence[Intent]:
-    if solid or not (waiting or gone):
-        return [_without_owners(resource, obj, [*gone, *waiting])] if waiting or gone else ()
+    """Return the requests for an object whose owner references have been classified.
+
+    ``live`` refer to existing owners, ``waiting`` to owners in foreground deletion, and ``dangling`` to owners that no longer exist.
+    """
+    if live or not (waiting or dangling):
+        return [_without_owners(resource, obj, [*dangling, *waiting])] if waiting or dangling else ()
     dependents = graph.dependents.get(obj["metadata"]["uid"], {})
     if waiting and dependents:
-        circle = any(_is_waiting(view, *dependent) for dependent in dependents)
-        intents: list[Intent] = [_unblocked(resource, obj)] if circle else []
-        return intents or [_delete(resource, obj, "Foreground")]
+        may_be_cycle = any(_is_waiting(view, *dependent) for dependent in dependents)
+        return [_unblock_owners(resource, obj) if may_be_cycle else _delete(resource, obj, "Foreground")]
     if has_finalizer(obj, ORPHAN):
         return [_delete(resource, obj, "Orphan")]
     return [_delete(resource, obj, "Foreground" if has_finalizer(obj, FOREGROUND) else "Background")]
@@ -157,7 +164,7 @@ def _without_owners(resource: str, obj: Object, references: Sequence[Object]) ->
     return _metadata_patch(resource, obj, ownerReferences=kept)
 
 
-def _unblocked(resource: str, obj: Object) -> Request:
+def _unblock_owners(resource: str, obj: Object) -> Request:
     """Clear ``blockOwnerDeletion`` on the object's references to break a cycle of foreground deletions."""
     references = [{**reference, "blockOwnerDeletion": False} for reference in obj["metadata"]["ownerReferences"]]
     return _metadata_patch(resource, obj, ownerReferences=references)

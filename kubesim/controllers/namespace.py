@@ -22,7 +22,7 @@ from kubesim.types import Object
 GRACE_NS = 5 * SECOND
 FINALIZER_ESTIMATE_SECONDS = 15
 PODS = "pods"
-GONE = ("NotFound",)
+NOT_FOUND = ("NotFound",)
 OK_CONDITIONS = (
     ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
     ("NamespaceDeletionGroupVersionParsingFailure", "ParsedGroupVersions", "All legacy kube types successfully parsed"),
@@ -42,7 +42,7 @@ class Remaining(NamedTuple):
 
 
 def namespaced_kinds(view: View) -> list[Kind | Known]:
-    """Every namespaced kind but Pods: the built-in ones in the order of the registry, then the custom ones."""
+    """Return every namespaced kind except Pods: the built-in ones in registry order, then the custom ones."""
     return [*(kind for kind in KINDS.all() if kind.namespaced and kind.resource != PODS), *view.derived(Discovery).namespaced()]
 
 
@@ -64,98 +64,108 @@ class NamespaceController(ControllerBase):
             self._seen.pop(key, None)
             return DONE
         version = namespace["metadata"]["resourceVersion"]
-        known, due_ns = self._seen.get(key, ("", now_ns + GRACE_NS))
-        if known != version:
+        seen_version, due_ns = self._seen.get(key, ("", now_ns + GRACE_NS))
+        if seen_version != version:
             due_ns = min(due_ns, now_ns + GRACE_NS)
         self._seen[key] = (version, due_ns)
         if now_ns < due_ns:
             return Result((), due_ns - now_ns)
 
-        def again(delay_ns: int | None) -> Again:
+        def schedule_next_pass(delay_ns: int | None) -> Again:
             self._seen[key] = (version, now_ns + (delay_ns or 0))
             return Again(delay_ns)
 
-        return Result([_Pass(namespace, now_ns, again, namespaced_kinds(view)).begin()])
+        return Result([_DeletionPass(namespace, now_ns, schedule_next_pass, namespaced_kinds(view)).delete_pods()])
 
 
-def _collection(resource: str, namespace: str) -> Request:
+def _delete_collection(resource: str, namespace: str) -> Request:
     return Request("deletecollection", resource, namespace, options={"propagationPolicy": "Background"})
 
 
-class _Pass:
+class _DeletionPass:
     """One deletion pass over a namespace. Each method handles the previous step's response and returns the next requests."""
 
-    def __init__(self, namespace: Object, now_ns: int, again: Callable[[int | None], Again], kinds: Sequence[Kind | Known]) -> None:
+    def __init__(
+        self, namespace: Object, now_ns: int, schedule_next_pass: Callable[[int | None], Again], kinds: Sequence[Kind | Known]
+    ) -> None:
         self.namespace = namespace
         self.name: str = namespace["metadata"]["name"]
         self.now_ns = now_ns
-        self.again = again
+        self.schedule_next_pass = schedule_next_pass
         self.kinds = kinds
-        self.lists: list[Object] = []
+        self.list_responses: list[Object] = []
         self.estimate_seconds = 0
 
-    def begin(self) -> Intent:
+    def delete_pods(self) -> Intent:
         """Delete the Pods."""
-        return Burst([_collection(PODS, self.name)], on_success=self.pods_deleted)
+        return Burst([_delete_collection(PODS, self.name)], on_success=self.on_pods_deleted)
 
-    def pods_deleted(self, deleted: Object) -> Sequence[Intent]:
+    def on_pods_deleted(self, deleted: Object) -> Sequence[Intent]:
         """List the Pods that remain after the deletion."""
         grace = _grace_seconds(deleted["items"])
         elapsed_ns = self.now_ns - parse_time(self.namespace["metadata"]["deletionTimestamp"])
         self.estimate_seconds = 0 if elapsed_ns >= grace * SECOND else grace
-        return [Burst([list_(PODS, self.name)], on_success=self.pods_left)]
+        return [Burst([list_(PODS, self.name)], on_success=self.on_pods_listed)]
 
-    def pods_left(self, left: Object) -> Sequence[Intent]:
-        """Go on with everything else only when no Pod is left; then count what is left of that."""
-        if left["items"]:
-            return self.report(_remaining([(KINDS.by_resource(PODS), left)], self.name, self.estimate_seconds))
-        deletions = Burst([_collection(kind.resource, self.name) for kind in self.kinds], expected=GONE)
-        return [deletions, Burst([list_(kind.resource, self.name) for kind in self.kinds], self.rest_left, self.not_served, expected=GONE)]
+    def on_pods_listed(self, list_response: Object) -> Sequence[Intent]:
+        """Report the remaining Pods if there are any. Otherwise delete all other objects, and list what remains of them."""
+        if list_response["items"]:
+            return self.finish(_count_remaining([(KINDS.by_resource(PODS), list_response)], self.name, self.estimate_seconds))
+        deletions = Burst([_delete_collection(kind.resource, self.name) for kind in self.kinds], expected=NOT_FOUND)
+        return [
+            deletions,
+            Burst(
+                [list_(kind.resource, self.name) for kind in self.kinds],
+                self.on_resource_listed,
+                self.on_resource_not_found,
+                expected=NOT_FOUND,
+            ),
+        ]
 
-    def not_served(self, error: ApiError) -> Sequence[Intent]:
+    def on_resource_not_found(self, error: ApiError) -> Sequence[Intent]:
         """Treat a custom resource whose CRD was deleted meanwhile as empty."""
-        return self.rest_left({"items": []})
+        return self.on_resource_listed({"items": []})
 
-    def rest_left(self, left: Object) -> Sequence[Intent]:
+    def on_resource_listed(self, list_response: Object) -> Sequence[Intent]:
         """Collect one list response, and report after the last."""
-        self.lists.append(left)
-        if len(self.lists) < len(self.kinds):
+        self.list_responses.append(list_response)
+        if len(self.list_responses) < len(self.kinds):
             return ()
-        return self.report(_remaining(list(zip(self.kinds, self.lists, strict=True)), self.name, 0))
+        return self.finish(_count_remaining(list(zip(self.kinds, self.list_responses, strict=True)), self.name, 0))
 
-    def report(self, left: Remaining) -> Sequence[Intent]:
+    def finish(self, remaining: Remaining) -> Sequence[Intent]:
         """Update the conditions, then finalize the namespace or requeue it."""
-        status = {**(self.namespace.get("status") or {}), "conditions": deletion_conditions(self.namespace, left, self.now_ns)}
-        done = not left.resources and not left.errors
-        follow: list[Intent] = []
+        status = {**(self.namespace.get("status") or {}), "conditions": deletion_conditions(self.namespace, remaining, self.now_ns)}
+        done = not remaining.resources and not remaining.errors
+        requeue_actions: list[Intent] = []
         if not done:
-            follow.append(self.again(None if left.errors else (left.estimate_seconds // 2 + 1) * SECOND))
+            requeue_actions.append(self.schedule_next_pass(None if remaining.errors else (remaining.estimate_seconds // 2 + 1) * SECOND))
         if status == self.namespace.get("status"):
-            return [_finalize(self.namespace)] if done else follow
+            return [_finalize(self.namespace)] if done else requeue_actions
         write = update("namespaces", {**self.namespace, "status": status}, "status")
-        return [Burst([write], on_success=lambda fresh: [_finalize(fresh)] if done else []), *follow]
+        return [Burst([write], on_success=lambda updated: [_finalize(updated)] if done else []), *requeue_actions]
 
 
 def _grace_seconds(pods: Sequence[Object]) -> int:
-    """The longest grace of a Pod that has not ended."""
+    """Return the longest termination grace period among the Pods that are not terminal."""
     running = (pod for pod in pods if (pod.get("status") or {}).get("phase") not in ENDED)
     return max((pod["spec"].get("terminationGracePeriodSeconds") or 0 for pod in running), default=0)
 
 
-def _remaining(lists: Sequence[tuple[Kind | Known, Object]], name: str, estimate: int) -> Remaining:
+def _count_remaining(lists: Sequence[tuple[Kind | Known, Object]], name: str, estimate: int) -> Remaining:
     """Count the remaining objects. Objects that remain without a finalizer or a grace period are an error."""
     resources: dict[str, int] = {}
     finalizers: dict[str, int] = {}
     errors = []
-    for kind, left in lists:
-        items = left["items"]
-        held = [finalizer for item in items for finalizer in item["metadata"].get("finalizers") or ()]
-        if items and not estimate and not held:
+    for kind, list_response in lists:
+        items = list_response["items"]
+        item_finalizers = [finalizer for item in items for finalizer in item["metadata"].get("finalizers") or ()]
+        if items and not estimate and not item_finalizers:
             gvr = f"{kind.group}/{kind.version}, Resource={kind.plural}"
             errors.append(f"unexpected items still remain in namespace: {name} for gvr: {gvr}")
         elif items:
             resources[f"{kind.plural}.{kind.group}"] = len(items)
-            for finalizer in held:
+            for finalizer in item_finalizers:
                 finalizers[finalizer] = finalizers.get(finalizer, 0) + 1
     if finalizers:
         estimate = max(estimate, FINALIZER_ESTIMATE_SECONDS)
@@ -163,37 +173,40 @@ def _remaining(lists: Sequence[tuple[Kind | Known, Object]], name: str, estimate
 
 
 def _finalize(namespace: Object) -> Request:
-    """Take the finalizer "kubernetes" off the spec."""
+    """Return the request that removes the "kubernetes" finalizer from the namespace's spec."""
     kept = [name for name in (namespace.get("spec") or {}).get("finalizers") or () if name != "kubernetes"]
     return update("namespaces", {**namespace, "spec": {**(namespace.get("spec") or {}), "finalizers": kept}}, "finalize")
 
 
-def deletion_conditions(namespace: Object, left: Remaining, now_ns: int) -> list[Object]:
-    """The five conditions of a deletion, upstream's texts; a transition time moves with the status only."""
-    found = {}
-    if left.errors:
-        text = f"Failed to delete all resource types, {len(left.errors)} remaining: {', '.join(sorted(left.errors))}"
-        found["NamespaceDeletionContentFailure"] = ("ContentDeletionFailed", text)
-    if left.resources:
-        parts = sorted(f"{resource} has {count} resource instances" for resource, count in left.resources.items())
-        found["NamespaceContentRemaining"] = ("SomeResourcesRemain", f"Some resources are remaining: {', '.join(parts)}")
-    if left.finalizers:
-        parts = sorted(f"{finalizer} in {count} resource instances" for finalizer, count in left.finalizers.items())
+def deletion_conditions(namespace: Object, remaining: Remaining, now_ns: int) -> list[Object]:
+    """Return the namespace's conditions with the five deletion conditions set, in upstream's wording.
+
+    A condition's transition time changes only when its status does.
+    """
+    problems = {}  # condition type -> (reason, message), for the conditions that are True
+    if remaining.errors:
+        text = f"Failed to delete all resource types, {len(remaining.errors)} remaining: {', '.join(sorted(remaining.errors))}"
+        problems["NamespaceDeletionContentFailure"] = ("ContentDeletionFailed", text)
+    if remaining.resources:
+        parts = sorted(f"{resource} has {count} resource instances" for resource, count in remaining.resources.items())
+        problems["NamespaceContentRemaining"] = ("SomeResourcesRemain", f"Some resources are remaining: {', '.join(parts)}")
+    if remaining.finalizers:
+        parts = sorted(f"{finalizer} in {count} resource instances" for finalizer, count in remaining.finalizers.items())
         text = f"Some content in the namespace has finalizers remaining: {', '.join(parts)}"
-        found["NamespaceFinalizersRemaining"] = ("SomeFinalizersRemain", text)
+        problems["NamespaceFinalizersRemaining"] = ("SomeFinalizersRemain", text)
     conditions = [*((namespace.get("status") or {}).get("conditions") or ())]
-    places = {condition["type"]: index for index, condition in enumerate(conditions)}
+    index_by_type = {condition["type"]: index for index, condition in enumerate(conditions)}
     for type_, ok_reason, ok_message in OK_CONDITIONS:
-        status = "True" if type_ in found else "False"
-        reason, message = found.get(type_, (ok_reason, ok_message))
+        status = "True" if type_ in problems else "False"
+        reason, message = problems.get(type_, (ok_reason, ok_message))
         new = {"type": type_, "status": status, "lastTransitionTime": format_time(now_ns), "reason": reason, "message": message}
-        if type_ not in places:
+        if type_ not in index_by_type:
             conditions.append(new)
             continue
-        old = conditions[places[type_]]
+        old = conditions[index_by_type[type_]]
         if old["status"] == status:
             new["lastTransitionTime"] = old["lastTransitionTime"]
-        conditions[places[type_]] = new
+        conditions[index_by_type[type_]] = new
     return conditions
 
 

@@ -18,16 +18,16 @@ CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # disjoint from the CIDRs of sim
 
 
 @looks_at("spec.podCIDR")
-def without_range(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_without_cidr(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a node that has no Pod CIDR or was deleted."""
     return own_key(view, old, new) if new is None or not (new.get("spec") or {}).get("podCIDR") else ()
 
 
 @looks_at("spec.podCIDR")
-def range_of(node: Object) -> tuple[str, ...]:
-    """Index function: the range of a node."""
-    range_ = (node.get("spec") or {}).get("podCIDR")
-    return (range_,) if range_ else ()
+def cidr_of(node: Object) -> tuple[str, ...]:
+    """Index function: the Pod CIDR of a node."""
+    cidr = (node.get("spec") or {}).get("podCIDR")
+    return (cidr,) if cidr else ()
 
 
 class NodeIpamController(ControllerBase):
@@ -36,34 +36,34 @@ class NodeIpamController(ControllerBase):
     name = "node-ipam-controller"
     component = "cidrAllocator"
     resource = "nodes"
-    watches: Mapping[str, Mapper] = {"nodes": without_range}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"nodes": {"range": range_of}}
+    watches: Mapping[str, Mapper] = {"nodes": enqueue_without_cidr}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"nodes": {"range": cidr_of}}
 
     def __init__(self, cluster_cidr: str = CLUSTER_CIDR, node_prefix: int = NODE_PREFIX) -> None:
         cluster = network_of(cluster_cidr)
-        self._range_count = 2 ** (node_prefix - cluster.prefixlen)
-        self._ranges = cycle(map(str, cluster.subnets(new_prefix=node_prefix)))  # generated lazily
-        self._given: dict[str, str] = {}  # node -> CIDR, including allocations not yet in the cache
-        self._taken: set[str] = set()  # those ranges, for membership only
+        self._cidr_count = 2 ** (node_prefix - cluster.prefixlen)
+        self._cidrs = cycle(map(str, cluster.subnets(new_prefix=node_prefix)))  # generated lazily
+        self._cidr_by_node: dict[str, str] = {}  # node -> CIDR, including allocations not yet in the cache
+        self._allocated: set[str] = set()  # the values of ``_cidr_by_node``; never iterated, so the order does not matter
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Allocate the next free CIDR round-robin, so that a released one is reused as late as possible (cidrset.AllocateNext)."""
         node = view.get("nodes", key)
         if node is None:
-            self._taken.discard(self._given.pop(key, ""))
+            self._allocated.discard(self._cidr_by_node.pop(key, ""))
             return DONE
         spec = node.get("spec") or {}
         if spec.get("podCIDR"):
             return DONE
-        range_ = self._given.get(key)
-        if range_ is None:
-            ranges = islice(self._ranges, self._range_count)
-            range_ = next((each for each in ranges if each not in self._taken and not view.indexed("nodes", "range", each)), None)
-        if range_ is None:
+        cidr = self._cidr_by_node.get(key)
+        if cidr is None:
+            candidates = islice(self._cidrs, self._cidr_count)
+            cidr = next((each for each in candidates if each not in self._allocated and not view.indexed("nodes", "range", each)), None)
+        if cidr is None:
             return Result([EventIntent(node, "Normal", "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")])
-        self._given[key] = range_
-        self._taken.add(range_)
-        body = {"spec": {"podCIDR": range_, "podCIDRs": [range_]}}
+        self._cidr_by_node[key] = cidr
+        self._allocated.add(cidr)
+        body = {"spec": {"podCIDR": cidr, "podCIDRs": [cidr]}}
         return Result([Burst([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
 
 

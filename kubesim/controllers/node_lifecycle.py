@@ -1,9 +1,11 @@
 """The node lifecycle controller: marks a node Unknown when its heartbeats stop, and taints nodes by their conditions.
 
 A heartbeat is a renewal of the node's Lease or Ready condition. Upstream polls all nodes every 5 s. Here each node is requeued for its own
-deadline, aligned to the same 5 s ticks; a lazily renewed Lease (ARCHITECTURE.md, Components) has no deadline. NoExecute taints are
-rate-limited per zone: one node per 10 s, fewer when most of the zone is not ready, and none when every zone is down. The controller also
-syncs the beta OS and architecture labels.
+deadline, aligned to the same 5 s ticks. To save work, a simulated kubelet can mark its Lease as *lazily renewed* with an annotation instead
+of writing each renewal; such a node has no deadline.
+
+NoExecute taints are rate-limited per zone: one node per 10 s, fewer when most of the zone is not ready, and none when every zone is down.
+The controller also syncs the beta OS and architecture labels.
 
 Upstream: pkg/controller/nodelifecycle/node_lifecycle_controller.go. Not modelled: removing NoExecute taints in a total outage.
 """
@@ -38,8 +40,8 @@ CONDITION_TAINTS = {
     ("PIDPressure", "True"): "node.kubernetes.io/pid-pressure",
 }
 UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
-OWN_NO_SCHEDULE = frozenset((*CONDITION_TAINTS.values(), UNSCHEDULABLE))
-OWN_NO_EXECUTE = frozenset((NOT_READY, UNREACHABLE))
+MANAGED_NO_SCHEDULE = frozenset((*CONDITION_TAINTS.values(), UNSCHEDULABLE))
+MANAGED_NO_EXECUTE = frozenset((NOT_READY, UNREACHABLE))
 
 EVICTION_INTERVAL_NS = 10 * SECOND  # --node-eviction-rate=0.1
 SLOW_EVICTION_INTERVAL_NS = 100 * SECOND  # --secondary-node-eviction-rate=0.01
@@ -56,13 +58,13 @@ def lease_to_node(view: View, old: Object | None, new: Object | None) -> Iterabl
 class Health(NamedTuple):
     """A summary of a node's conditions."""
 
-    ready: Object | None  # the condition, if there is one
+    ready: Object | None  # the Ready condition, if there is one
     status: str  # its status, or ""
-    known: Sequence[str]  # the health conditions that are not Unknown yet
+    not_unknown: Sequence[str]  # the types in HEALTH_CONDITIONS whose status is not Unknown
     taints: Sequence[str]  # keys of the NoSchedule taints that the conditions require
 
 
-def _read(conditions: Sequence[Object]) -> Health:
+def _summarize(conditions: Sequence[Object]) -> Health:
     by_type = {condition["type"]: condition for condition in conditions}
     statuses = {type_: condition.get("status") for type_, condition in by_type.items()}
     return Health(
@@ -73,11 +75,11 @@ def _read(conditions: Sequence[Object]) -> Health:
     )
 
 
-_health: IdentityMemo[Health] = IdentityMemo(_read)  # nodes that register in one instant share their conditions
+_health: IdentityMemo[Health] = IdentityMemo(_summarize)  # nodes that register in one instant share their conditions
 
 
 def health_of(node: Object) -> Health:
-    """What the conditions of a node say."""
+    """Return the summary of a node's conditions."""
     return _health((node.get("status") or {}).get("conditions") or ())
 
 
@@ -90,16 +92,17 @@ def silence_deadline_ns(node: Object, lease: Object | None) -> int | None:
         return None
     ready = health_of(node).ready
     if ready is None and lease is None:
-        return _look_after(parse_time(node["metadata"]["creationTimestamp"]) + STARTUP_GRACE_NS)
-    heard_ns = parse_time(node["metadata"]["creationTimestamp"])
+        return _next_tick(parse_time(node["metadata"]["creationTimestamp"]) + STARTUP_GRACE_NS)
+    heartbeat_ns = parse_time(node["metadata"]["creationTimestamp"])
     if ready is not None and ready.get("lastHeartbeatTime"):
-        heard_ns = parse_time(ready["lastHeartbeatTime"])
+        heartbeat_ns = parse_time(ready["lastHeartbeatTime"])
     if lease is not None and (lease.get("spec") or {}).get("renewTime"):
-        heard_ns = max(heard_ns, parse_time(lease["spec"]["renewTime"]))
-    return _look_after(_look_after(heard_ns) + GRACE_NS)
+        heartbeat_ns = max(heartbeat_ns, parse_time(lease["spec"]["renewTime"]))
+    return _next_tick(_next_tick(heartbeat_ns) + GRACE_NS)
 
 
-def _look_after(time_ns: int) -> int:
+def _next_tick(time_ns: int) -> int:
+    """Return the first monitor tick after ``time_ns``."""
     return (time_ns // MONITOR_PERIOD_NS + 1) * MONITOR_PERIOD_NS
 
 
@@ -114,8 +117,8 @@ class NodeLifecycleController(ControllerBase):
     def __init__(self) -> None:
         self._zones = Zones()
         self._ready: dict[str, str] = {}  # node -> last observed status of Ready
-        self._known: dict[str, Object] = {}  # node -> last observed object
-        self._halted: dict[str, None] = {}  # nodes whose eviction only a change of another node can resume
+        self._last_seen: dict[str, Object] = {}  # node -> last observed object
+        self._halted: dict[str, None] = {}  # nodes in zones where evictions have stopped; any node event enqueues them again
         self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
 
     @looks_at("metadata.labels", "spec", "status.conditions")
@@ -129,18 +132,18 @@ class NodeLifecycleController(ControllerBase):
         if node is None:
             self._zones.forget(key)
             self._ready.pop(key, None)
-            gone = self._known.pop(key, None)
+            last_seen = self._last_seen.pop(key, None)
             text = f"Node {key} event: Removing Node {key} from Controller"
-            return DONE if gone is None else Result([EventIntent(gone, "Normal", "RemovingNode", text)])
-        self._known[key] = node
+            return DONE if last_seen is None else Result([EventIntent(last_seen, "Normal", "RemovingNode", text)])
+        self._last_seen[key] = node
         health = health_of(node)
         status = health.status
-        deadline_ns = silence_deadline_ns(node, view.get(LEASES, f"{LEASE_NAMESPACE}/{key}")) if health.known else None
+        deadline_ns = silence_deadline_ns(node, view.get(LEASES, f"{LEASE_NAMESPACE}/{key}")) if health.not_unknown else None
         if deadline_ns is not None and now_ns >= deadline_ns:
-            return Result([_silenced(node, health.known, now_ns)])
-        intents = self._on_change(key, node, status, view, now_ns)
+            return Result([_mark_unknown_request(node, health.not_unknown, now_ns)])
+        intents = self._on_ready_status(key, node, status, view, now_ns)
         self._zones.note(key, node, status == "True")
-        taints, wait_ns = self._taints(key, node, health, now_ns)
+        taints, wait_ns = self._desired_taints(key, node, health, now_ns)
         if taints is not None:
             intents.append(_taint_request(node, taints))
         labels = old_labels(node)
@@ -153,20 +156,20 @@ class NodeLifecycleController(ControllerBase):
             wait_ns = deadline_ns - now_ns if wait_ns is None else min(wait_ns, deadline_ns - now_ns)
         return Result(intents, wait_ns)
 
-    def _on_change(self, key: str, node: Object, status: str, view: View, now_ns: int) -> list[Intent]:
+    def _on_ready_status(self, key: str, node: Object, status: str, view: View, now_ns: int) -> list[Intent]:
         """Record an Event for a new node. When a node stops being Ready, record an Event and mark its Pods unready."""
-        before = self._ready.get(key)
+        old_status = self._ready.get(key)
         self._ready[key] = status
-        if before is None:
+        if old_status is None:
             return [EventIntent(node, "Normal", "RegisteredNode", f"Node {key} event: Registered Node {key} in Controller")]
-        if before != "True" or status == "True":
+        if old_status != "True" or status == "True":
             return []
         message = f"Node {key} status is now: NodeNotReady"
         intents: list[Intent] = [EventIntent(node, "Normal", "NodeNotReady", message)]
         requests = []
         for pod_key in view.derived(PodsByNode).on(key):
             pod = view.get("pods", pod_key)
-            request = _unready(pod, now_ns) if pod is not None else None
+            request = _mark_unready_request(pod, now_ns) if pod is not None else None
             if pod is not None and request is not None:
                 requests.append(request)
                 intents.append(EventIntent(pod, "Warning", "NodeNotReady", "Node is not ready"))
@@ -178,28 +181,28 @@ class NodeLifecycleController(ControllerBase):
 
         return [Burst(requests, after=after), *intents] if requests else intents
 
-    def _taints(self, key: str, node: Object, health: Health, now_ns: int) -> tuple[list[Object] | None, int | None]:
+    def _desired_taints(self, key: str, node: Object, health: Health, now_ns: int) -> tuple[list[Object] | None, int | None]:
         """Return the node's desired taints (None if unchanged), and the delay before retrying a rate-limited NoExecute taint."""
         spec = node.get("spec") or {}
-        known = spec.get("taints") or []
-        wanted: dict[tuple[str, str], None] = dict.fromkeys((taint, "NoSchedule") for taint in health.taints)
+        current = spec.get("taints") or []
+        desired: dict[tuple[str, str], None] = dict.fromkeys((taint, "NoSchedule") for taint in health.taints)
         if spec.get("unschedulable"):
-            wanted[UNSCHEDULABLE, "NoSchedule"] = None
-        if not wanted:  # a healthy node
-            kept = _not_ours(known) if known else known
-            return (None if len(kept) == len(known) else kept), None
+            desired[UNSCHEDULABLE, "NoSchedule"] = None
+        if not desired:  # a healthy node
+            kept = _unmanaged_taints(current) if current else current
+            return (None if len(kept) == len(current) else kept), None
         no_execute = CONDITION_TAINTS.get(("Ready", health.status))
         wait_ns = None
         if no_execute is not None:
-            has_one = any(taint["effect"] == "NoExecute" and taint["key"] in OWN_NO_EXECUTE for taint in known)
-            wait_ns = None if has_one else self._zones.wait_ns(key, now_ns)
+            has_no_execute = any(taint["effect"] == "NoExecute" and taint["key"] in MANAGED_NO_EXECUTE for taint in current)
+            wait_ns = None if has_no_execute else self._zones.wait_ns(key, now_ns)
             if wait_ns is None:
-                wanted[no_execute, "NoExecute"] = None
-        kept = [taint for taint in known if (taint["key"], taint["effect"]) in wanted or not _is_ours(taint)]
-        have = {(taint["key"], taint["effect"]) for taint in kept}
+                desired[no_execute, "NoExecute"] = None
+        kept = [taint for taint in current if (taint["key"], taint["effect"]) in desired or not _is_managed_taint(taint)]
+        present = {(taint["key"], taint["effect"]) for taint in kept}
         time = format_time(now_ns)
-        added = [{"key": taint, "effect": effect, "timeAdded": time} for taint, effect in wanted if (taint, effect) not in have]
-        return (None if not added and len(kept) == len(known) else [*kept, *added]), wait_ns
+        added = [{"key": taint, "effect": effect, "timeAdded": time} for taint, effect in desired if (taint, effect) not in present]
+        return (None if not added and len(kept) == len(current) else [*kept, *added]), wait_ns
 
 
 def old_labels(node: Object) -> dict[str, str]:
@@ -208,34 +211,34 @@ def old_labels(node: Object) -> dict[str, str]:
     return {old: labels[new] for new, old in OLD_LABELS.items() if new in labels and labels.get(old) != labels[new]}
 
 
-def _is_ours(taint: Object) -> bool:
-    ours = {"NoSchedule": OWN_NO_SCHEDULE, "NoExecute": OWN_NO_EXECUTE}.get(taint["effect"], ())
-    return taint["key"] in ours
+def _is_managed_taint(taint: Object) -> bool:
+    managed_keys = {"NoSchedule": MANAGED_NO_SCHEDULE, "NoExecute": MANAGED_NO_EXECUTE}.get(taint["effect"], ())
+    return taint["key"] in managed_keys
 
 
-# New nodes share their taints.
-_not_ours: IdentityMemo[list[Object]] = IdentityMemo(lambda taints: [taint for taint in taints if not _is_ours(taint)])
+# Memoized by the identity of the list, because new nodes share one list of taints.
+_unmanaged_taints: IdentityMemo[list[Object]] = IdentityMemo(lambda taints: [taint for taint in taints if not _is_managed_taint(taint)])
 
 
-def _silenced(node: Object, silent: Sequence[str], now_ns: int) -> Request:
+def _mark_unknown_request(node: Object, condition_types: Sequence[str], now_ns: int) -> Request:
     """Return the status update that sets the node's health conditions to Unknown."""
     now = format_time(now_ns)
     conditions = []
     for condition in (node.get("status") or {}).get("conditions") or ():
-        if condition["type"] in silent:
+        if condition["type"] in condition_types:
             message = "Kubelet stopped posting node status."
             condition = {**condition, "status": "Unknown", "lastTransitionTime": now, "reason": "NodeStatusUnknown", "message": message}
         conditions.append(condition)
-    known = {condition["type"] for condition in conditions}
+    present_types = {condition["type"] for condition in conditions}
     created = node["metadata"]["creationTimestamp"]
-    for type_ in silent:
-        if type_ not in known:
+    for type_ in condition_types:
+        if type_ not in present_types:
             new = {"type": type_, "status": "Unknown", "lastHeartbeatTime": created, "lastTransitionTime": now}
             conditions.append({**new, "reason": "NodeStatusNeverUpdated", "message": "Kubelet never posted node status."})
     return update("nodes", {**node, "status": {**(node.get("status") or {}), "conditions": conditions}}, "status")
 
 
-def _unready(pod: Object, now_ns: int) -> Request | None:
+def _mark_unready_request(pod: Object, now_ns: int) -> Request | None:
     """Return the status update that sets a Pod's Ready condition to False, or None if it is not True."""
     conditions = (pod.get("status") or {}).get("conditions") or []
     for index, condition in enumerate(conditions):
@@ -256,28 +259,29 @@ class Zones:
     """Per-zone counts of ready nodes, and the rate limit on NoExecute taints."""
 
     def __init__(self) -> None:
-        self._node: dict[str, tuple[str, bool]] = {}
+        self._nodes: dict[str, tuple[str, bool]] = {}  # node -> (zone, whether it is ready)
         self._counts: dict[str, list[int]] = {}  # zone -> [not ready, ready]
-        self._allowed_ns: dict[str, int] = {}
+        self._allowed_ns: dict[str, int] = {}  # zone -> the earliest time for its next NoExecute taint
 
     def note(self, name: str, node: Object, ready: bool) -> None:
-        """Count a node as it is now."""
+        """Add a node to the counts, or update its zone and readiness."""
         labels = node["metadata"].get("labels") or {}
         zone = f"{labels.get('topology.kubernetes.io/region', '')}:{labels.get('topology.kubernetes.io/zone', '')}"
-        if self._node.get(name) != (zone, ready):
+        if self._nodes.get(name) != (zone, ready):
             self.forget(name)
-            self._node[name] = (zone, ready)
+            self._nodes[name] = (zone, ready)
             self._counts.setdefault(zone, [0, 0])[ready] += 1
 
     def forget(self, name: str) -> None:
         """Remove a node from the counts."""
-        known = self._node.pop(name, None)
-        if known is not None:
-            self._counts[known[0]][known[1]] -= 1
+        entry = self._nodes.pop(name, None)
+        if entry is not None:
+            zone, ready = entry
+            self._counts[zone][ready] -= 1
 
     def wait_ns(self, name: str, now_ns: int) -> int | None:
         """Take a token and return None if the node may be tainted NoExecute now; else return the ns until the next attempt."""
-        zone = self._node[name][0]
+        zone = self._nodes[name][0]
         interval_ns = self._interval_ns(zone)
         if interval_ns is None:
             return MONITOR_PERIOD_NS
@@ -289,7 +293,7 @@ class Zones:
 
     def is_halted(self, name: str) -> bool:
         """Whether evictions have stopped in this node's zone."""
-        return self._interval_ns(self._node[name][0]) is None
+        return self._interval_ns(self._nodes[name][0]) is None
 
     def _interval_ns(self, zone: str) -> int | None:
         """Return the minimum interval between NoExecute taints in a zone, or None if evictions are stopped."""

@@ -1,8 +1,8 @@
-"""Incrementally updated Pod counts per controlling owner: active, ready, available, terminating, and by label set.
+"""An index of Pods by their controlling owner, with counts of active, ready, available and terminating Pods.
 
-A Pod event costs the same in a ReplicaSet of 5,000 Pods as in one of five. Each Pod is in one of four states. Availability also depends on
-``minReadySeconds`` and the time, so it is computed from a sorted list of ready times, built on first use. A controller that needs more than
-counts attaches its own index (``roster``) to the group and updates it from ``take_changes``.
+The workload controllers read it instead of scanning their Pods. Informer events keep it up to date, so a Pod event costs the same in a
+ReplicaSet of 5,000 Pods as in one of five. Each Pod is in one of four states: WAITING (active but not ready), READY, TERMINATING or
+FINISHED. Availability also depends on ``minReadySeconds`` and the time, so it is computed from a sorted list of ready times.
 
 Upstream: pkg/controller/controller_utils.go (IsPodActive, IsPodTerminating, FilterActivePods), pkg/api/v1/pod (IsPodAvailable),
 which count by rescanning.
@@ -23,8 +23,8 @@ from kubesim.types import Object
 
 ACTIVE = (WAITING, READY)
 ENDED = ("Succeeded", "Failed")
-COUNTED_ONLY = ("ReplicaSet", "ReplicationController")  # their controllers need only counts, not each Pod change
-EVERYBODY = reduce(or_, OWNED_PODS.values())
+COUNTS_ONLY_KINDS = ("ReplicaSet", "ReplicationController")  # their controllers need only counts, not each Pod change
+ALL_OWNER_FLAGS = reduce(or_, OWNED_PODS.values())
 Labels = frozenset[tuple[str, str]]
 
 
@@ -43,7 +43,7 @@ def is_ready(pod: Object) -> bool:
 
 
 def ready_since_ns(pod: Object) -> int:
-    """When the Ready condition last changed, 0 if it does not say."""
+    """Return the Ready condition's ``lastTransitionTime``, or 0 if there is none."""
     condition = ready_condition(pod)
     since = condition.get("lastTransitionTime") if condition is not None else None
     return parse_time(since) if since else 0
@@ -52,7 +52,7 @@ def ready_since_ns(pod: Object) -> int:
 class PodGroup(Group):
     """The Pods of one owner. ``owner`` is the owner reference; ``states`` maps Pod keys to states, in the order first seen.
 
-    ``roster`` is the controller's own index of these Pods, which it updates from ``take_changes``.
+    A controller that needs more than counts stores its own index of these Pods in ``roster``, and updates it from ``take_changes``.
     """
 
     __slots__ = ("_pods", "changes", "owner", "owner_key", "roster", "signal")
@@ -67,30 +67,33 @@ class PodGroup(Group):
         self.changes: dict[str, None] | None = None  # keys of changed Pods; None until the first ``take_changes``
 
     def take_changes(self) -> Iterable[str]:
-        """Return the keys of the Pods changed since the last call, or all on the first. O(result). Not for COUNTED_ONLY kinds."""
-        taken, self.changes = self.changes, {}
-        return tuple(self.states) if taken is None else taken
+        """Return the keys of the Pods changed since the last call, or all on the first. O(result). Not for COUNTS_ONLY_KINDS."""
+        changed_keys, self.changes = self.changes, {}
+        return tuple(self.states) if changed_keys is None else changed_keys
 
     @property
     def active(self) -> int:
-        """Pods that are neither ended nor being deleted."""
+        """The number of Pods that are neither terminal nor terminating."""
         return self.count(WAITING) + self.count(READY)
 
     @property
     def ready(self) -> int:
-        """Active Pods whose Ready condition is True."""
+        """The number of active Pods whose Ready condition is True."""
         return self.count(READY)
 
     @property
     def terminating(self) -> int:
-        """Pods that are being deleted and have not ended."""
+        """The number of Pods that are being deleted and are not terminal yet."""
         return self.count(TERMINATING)
 
     def available(self, min_ready_seconds: int, now_ns: int) -> tuple[int, int | None]:
-        """How many have been ready for longer than ``min_ready_seconds``, and the ns until the next one is (None: none will). O(log n)."""
+        """Return how many Pods have been ready for longer than ``min_ready_seconds``, and the ns until the next Pod has been.
+
+        The delay is None if no ready Pod is still waiting. O(log n).
+        """
         if min_ready_seconds == 0:
             return self.count(READY), None
-        if self.times is None:
+        if self.times is None:  # the sorted ready times are built on first use; the base class then keeps them up to date
             self.times = sorted(ready_since_ns(self._pods[key]) for key, state in self.states.items() if state == READY)
         min_ready_ns = min_ready_seconds * 1_000_000_000
         count = bisect_left(self.times, now_ns - min_ready_ns)
@@ -98,7 +101,7 @@ class PodGroup(Group):
         return count, wait_ns
 
     def since_ns(self, obj: Object) -> int:
-        """Since when a Pod is ready."""
+        """Return when a Pod became ready. The base class calls this to maintain ``times``."""
         return ready_since_ns(obj)
 
     def check(self, pods: Mapping[str, Object]) -> None:
@@ -112,14 +115,15 @@ class PodGroup(Group):
 
 
 class OwnedPods:
-    """A derived view: PodGroups by owner uid, and orphan Pods by namespace and label set.
+    """The PodGroups by owner uid, and the orphan Pods by namespace and label set.
 
-    Two attributes describe the Pod event being delivered, for its mappers. ``changed`` holds the affected groups (a ReplicaSet's only if
-    its counts changed). ``orphan`` is the Pod if it is a new or relabelled orphan. The event carries the OWNED_PODS flag of the owner's
-    kind, or of every kind for an orphan.
+    Two attributes describe the Pod event being delivered, for the controllers' event handlers that run afterwards. ``changed`` lists the
+    affected groups (a ReplicaSet's group only if its counts changed). ``orphan`` is the Pod if it is a new or relabelled orphan. The event
+    also
+    gets the OWNED_PODS flag of the owner's kind, or of every kind for an orphan, which selects the handlers that run.
     """
 
-    __slots__ = ("_belonging", "_group_of", "_looked_at", "_pods", "changed", "groups", "orphan", "orphans")
+    __slots__ = ("_detailed_group_of", "_group_of", "_membership_bits", "_pods", "changed", "groups", "orphan", "orphans")
 
     def __init__(self, caches: Caches) -> None:
         self.groups: dict[str, PodGroup] = {}
@@ -127,23 +131,24 @@ class OwnedPods:
         self.changed: tuple[PodGroup, ...] = ()
         self.orphan: Object | None = None
         self._group_of: dict[str, PodGroup] = {}
-        self._looked_at: dict[str, PodGroup] = {}  # the part of ``_group_of`` whose owners are not COUNTED_ONLY
+        self._detailed_group_of: dict[str, PodGroup] = {}  # the part of ``_group_of`` whose owners are not COUNTS_ONLY_KINDS
         self._pods = caches.informer("pods")
-        self._belonging = self._pods.part("metadata.ownerReferences") | self._pods.part("metadata.labels")
-        self._pods.add_keyed_handler(self.on_detail, while_any=self._looked_at)
+        # The bits of ``Informer.changed`` for the fields that decide which group a Pod belongs to.
+        self._membership_bits = self._pods.part("metadata.ownerReferences") | self._pods.part("metadata.labels")
+        self._pods.add_keyed_handler(self.on_pod_detail, while_any=self._detailed_group_of)
         self._pods.add_keyed_handler(self.on_pod)
 
     def group(self, uid: str) -> PodGroup | None:
-        """The Pods controlled by the owner with this uid, None when there is none. O(1)."""
+        """Return the group of the owner with this uid, or None if it controls no Pods. O(1)."""
         return self.groups.get(uid)
 
     def orphans_matching(self, namespace: str, matches: Callable[[dict[str, str]], bool]) -> list[Object]:
         """The Pods of a namespace without a controller whose labels match. O(distinct label sets + result)."""
-        found: list[Object] = []
+        matching: list[Object] = []
         for labels, pods in self.orphans.get(namespace, {}).items():
             if matches(dict(labels)):
-                found.extend(self._pods.objects[key] for key in pods)
-        return found
+                matching.extend(self._pods.objects[key] for key in pods)
+        return matching
 
     @looks_at(
         "metadata.labels",
@@ -154,9 +159,9 @@ class OwnedPods:
         "status.conditions",
         "status.containerStatuses",
     )
-    def on_detail(self, key: str, old: Object | None, new: Object | None) -> None:
-        """Report a Pod change that may leave the counts alone to controllers that track single Pods. ``on_pod`` runs afterwards."""
-        group = self._looked_at.get(key)
+    def on_pod_detail(self, key: str, old: Object | None, new: Object | None) -> None:
+        """Report a Pod change to the controllers that track single Pods, even if no count changes. ``on_pod`` runs afterwards."""
+        group = self._detailed_group_of.get(key)
         if group is not None:
             if group.changes is not None:
                 group.changes[key] = None
@@ -175,7 +180,7 @@ class OwnedPods:
         """Update the counts for a Pod event. O(1), or O(log n) for owners with minReadySeconds."""
         group = self._group_of.get(key)
         # Fast path: owner references and labels are unchanged by identity. Equal copies take the general path, which is only slower.
-        if group is not None and old is not None and new is not None and not self._pods.changed & self._belonging:
+        if group is not None and old is not None and new is not None and not self._pods.changed & self._membership_bits:
             if group.move(key, old, new):
                 self.changed, self.orphan = (group,), None
                 self._pods.changed |= group.signal
@@ -186,36 +191,36 @@ class OwnedPods:
             self._leave(key, group, old)
         else:
             self._join(key, group, old, new)
-        now = self._group_of.get(key)
+        new_group = self._group_of.get(key)
         # An orphan may still carry a finalizer that a controller has to remove.
-        if self.orphan is not None or (now is None and new is not None and "finalizers" in new["metadata"]):
-            self._pods.changed |= EVERYBODY
-        for each in (group, now):
+        if self.orphan is not None or (new_group is None and new is not None and "finalizers" in new["metadata"]):
+            self._pods.changed |= ALL_OWNER_FLAGS
+        for each in (group, new_group):
             if each is not None:
                 self._pods.changed |= each.signal
 
-    def _join(self, key: str, before: PodGroup | None, old: Object | None, new: Object) -> None:
+    def _join(self, key: str, old_group: PodGroup | None, old: Object | None, new: Object) -> None:
         """Add a Pod to its owner's group or to the orphans, when it is new or its owner or labels may have changed."""
         metadata = new["metadata"]
         owner = controller_of(new)
-        if before is not None and (owner is None or owner["uid"] != before.owner["uid"]):
-            self._leave(key, before, old)
-        elif before is None and old is not None:
+        if old_group is not None and (owner is None or owner["uid"] != old_group.owner["uid"]):
+            self._leave(key, old_group, old)
+        elif old_group is None and old is not None:
             if owner is None and metadata.get("labels") is old["metadata"].get("labels"):
                 return
             self._forget_orphan(key, old)
         if owner is None:
             labels = frozenset((metadata.get("labels") or {}).items())
             self.orphans.setdefault(metadata.get("namespace", ""), {}).setdefault(labels, {})[key] = None
-            if before is not None or old is None or old["metadata"].get("labels") != metadata.get("labels"):
+            if old_group is not None or old is None or old["metadata"].get("labels") != metadata.get("labels"):
                 self.orphan = new
             return
         group = self.groups.get(owner["uid"])
         if group is None:
             group = self.groups[owner["uid"]] = PodGroup(owner, metadata.get("namespace", ""), self._pods.objects)
-        if group.owner["kind"] not in COUNTED_ONLY:
-            self._looked_at[key] = group
-        if group is before and old is not None:
+        if group.owner["kind"] not in COUNTS_ONLY_KINDS:
+            self._detailed_group_of[key] = group
+        if group is old_group and old is not None:
             group.leave(key, old)
         self._group_of[key] = group
         if group.changes is not None:
@@ -224,6 +229,7 @@ class OwnedPods:
         self.changed = (*self.changed, group)
 
     def _leave(self, key: str, group: PodGroup | None, old: Object | None) -> None:
+        """Remove a Pod from its group, or from the orphans if ``group`` is None."""
         if old is None:
             return
         if group is None:
@@ -232,7 +238,7 @@ class OwnedPods:
         group.leave(key, old)
         del group.states[key]
         del self._group_of[key]
-        self._looked_at.pop(key, None)
+        self._detailed_group_of.pop(key, None)
         if not group.states:
             del self.groups[group.owner["uid"]]
         self.changed = (group,)

@@ -22,7 +22,7 @@ from kubesim.types import Object
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
 IGNORED = frozenset(("events",))
 
-Place = tuple[str, str]  # resource, key
+Location = tuple[str, str]  # resource, key
 
 
 @cache
@@ -44,25 +44,25 @@ def is_waiting_for_dependents(obj: Object) -> bool:
 class OwnerGraph:
     """An index over the informer caches. ``dependents[owner uid]`` maps each dependent's (resource, key) to its blockOwnerDeletion."""
 
-    __slots__ = ("_caches", "_discovery", "_solid", "dependents", "touched")
+    __slots__ = ("_caches", "_discovery", "_live_owners", "dependents", "touched")
 
     def __init__(self, caches: Caches) -> None:
-        self.dependents: dict[str, dict[Place, bool]] = {}
+        self.dependents: dict[str, dict[Location, bool]] = {}
         self.touched: list[str] = []
-        # Caches ``_is_solid``: owner uid -> the last (reference, namespace) that resolved to it. Dropped when the owner is being deleted.
-        self._solid: dict[str, tuple[Object, str]] = {}
+        # A cache for ``_is_live_owner``: owner uid -> the last (reference, namespace) that resolved to it, until the owner's deletion.
+        self._live_owners: dict[str, tuple[Object, str]] = {}
         self._caches = caches
         self._discovery = caches.derived(Discovery)
-        caches.when_needed(watched_resources(), self._listen)
+        caches.when_needed(watched_resources(), self._add_handler)
         self._discovery.on_new.append(self._watch)
 
     def _watch(self, resource: str) -> None:
-        self._caches.when_needed((resource,), self._listen)
+        self._caches.when_needed((resource,), self._add_handler)
 
-    def _listen(self, informer: Informer) -> None:
-        informer.add_keyed_handler(self._listener(informer.resource, informer))
+    def _add_handler(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._make_handler(informer.resource, informer))
 
-    def owner_of(self, reference: Object, namespace: str) -> Place | None:
+    def owner_of(self, reference: Object, namespace: str) -> Location | None:
         """Resolve an owner reference to (resource, key). A namespaced owner is in the dependent's namespace.
 
         None for an unknown kind, and for a namespaced owner of a cluster-scoped dependent.
@@ -70,30 +70,31 @@ class OwnerGraph:
         kind = self._discovery.find(reference["apiVersion"], reference["kind"])
         if kind is None or (kind.namespaced and not namespace):
             return None
-        return kind.resource, f"{namespace}/{reference['name']}" if kind.namespaced else reference["name"]
+        key = f"{namespace}/{reference['name']}" if kind.namespaced else reference["name"]
+        return kind.resource, key
 
-    def blocking(self, uid: str) -> list[Place]:
-        """The dependents that block a foreground deletion."""
+    def blocking(self, uid: str) -> list[Location]:
+        """Return the dependents that block the foreground deletion of the owner with this uid."""
         return [dependent for dependent, blocks in self.dependents.get(uid, {}).items() if blocks]
 
-    def _listener(self, resource: str, informer: Informer) -> KeyedHandler:
+    def _make_handler(self, resource: str, informer: Informer) -> KeyedHandler:
         @looks_at("metadata.ownerReferences", "metadata.deletionTimestamp", "metadata.finalizers")
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
             if self.touched:
                 self.touched = []
             if old is None or new is None or old["metadata"].get("ownerReferences") is not new["metadata"].get("ownerReferences"):
-                self._link(resource, key, old, new)
+                self._update_edges(resource, key, old, new)
             if new is None:
-                self._gone(key, old)
+                self._on_deleted(key, old)
             elif "finalizers" in new["metadata"] and new["metadata"].get("deletionTimestamp"):
-                self._solid.pop(new["metadata"]["uid"], None)
-                self._dying(resource, key, old, new)
+                self._live_owners.pop(new["metadata"]["uid"], None)
+                self._on_deletion_started(resource, key, old, new)
             if self.touched:
                 informer.changed |= OWNER_GRAPH
 
         return on_change
 
-    def _link(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
+    def _update_edges(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
         """Update the graph after an object's owner references changed."""
         before: Sequence[Object] = (old["metadata"].get("ownerReferences") or ()) if old is not None else ()
         after: Sequence[Object] = (new["metadata"].get("ownerReferences") or ()) if new is not None else ()
@@ -101,58 +102,60 @@ class OwnerGraph:
             return
         dependent = (resource, key)
         namespace = key.partition("/")[0] if "/" in key else ""
-        kept = {reference["uid"] for reference in after} if before else ()
+        current_uids = {reference["uid"] for reference in after} if before else ()
         for reference in before:
             uid = reference["uid"]
-            if uid not in kept or new is None:
-                self._unlink(uid, dependent)
-            if reference.get("blockOwnerDeletion") and (uid not in kept or new is None):
-                self._look_at_owner(reference, namespace)
-        unknown = False
+            if uid not in current_uids or new is None:
+                self._remove_edge(uid, dependent)
+            if reference.get("blockOwnerDeletion") and (uid not in current_uids or new is None):
+                self._enqueue_waiting_owner(reference, namespace)
+        needs_check = False  # whether some owner is missing from the cache or is in foreground deletion
         for reference in after:
             uid = reference["uid"]
             blocks = bool(reference.get("blockOwnerDeletion"))
-            known = self.dependents.setdefault(uid, {})
-            if known.get(dependent) and not blocks:
-                self._look_at_owner(reference, namespace)
-            known[dependent] = blocks
-            unknown = unknown or not (self._solid.get(uid) == (reference, namespace) or self._is_solid(reference, namespace))
-        if new is not None and (unknown or len(before) > len(after)):
+            owner_dependents = self.dependents.setdefault(uid, {})
+            if owner_dependents.get(dependent) and not blocks:
+                self._enqueue_waiting_owner(reference, namespace)
+            owner_dependents[dependent] = blocks
+            if not needs_check and self._live_owners.get(uid) != (reference, namespace):
+                needs_check = not self._is_live_owner(reference, namespace)
+        if new is not None and (needs_check or len(before) > len(after)):
             self.touched.append(f"delete {resource} {key}")
 
-    def _is_solid(self, reference: Object, namespace: str) -> bool:
+    def _is_live_owner(self, reference: Object, namespace: str) -> bool:
         """Whether the owner is in the cache and is not being deleted in the foreground ("solid" in upstream's classifyReferences)."""
-        place = self.owner_of(reference, namespace)
-        if place is None:
+        location = self.owner_of(reference, namespace)
+        if location is None:
             return True  # an unresolvable reference gives the collector no work
-        owner = self._caches.get(*place)
+        owner = self._caches.get(*location)
         if owner is None or owner["metadata"]["uid"] != reference["uid"] or is_waiting_for_dependents(owner):
             return False
-        self._solid[reference["uid"]] = (reference, namespace)
+        self._live_owners[reference["uid"]] = (reference, namespace)
         return True
 
-    def _unlink(self, uid: str, dependent: Place) -> None:
-        known = self.dependents.get(uid)
-        if known is not None:
-            known.pop(dependent, None)
-            if not known:
+    def _remove_edge(self, uid: str, dependent: Location) -> None:
+        owner_dependents = self.dependents.get(uid)
+        if owner_dependents is not None:
+            owner_dependents.pop(dependent, None)
+            if not owner_dependents:
                 del self.dependents[uid]
 
-    def _look_at_owner(self, reference: Object, namespace: str) -> None:
+    def _enqueue_waiting_owner(self, reference: Object, namespace: str) -> None:
         """Enqueue an owner in foreground deletion after a dependent has stopped blocking it."""
-        place = self.owner_of(reference, namespace)
-        owner = self._caches.get(*place) if place is not None else None
-        if place is not None and owner is not None and owner["metadata"]["uid"] == reference["uid"] and is_waiting_for_dependents(owner):
-            self.touched.append(f"delete {place[0]} {place[1]}")
+        location = self.owner_of(reference, namespace)
+        owner = self._caches.get(*location) if location is not None else None
+        if location is not None and owner is not None and owner["metadata"]["uid"] == reference["uid"] and is_waiting_for_dependents(owner):
+            owner_resource, owner_key = location
+            self.touched.append(f"delete {owner_resource} {owner_key}")
 
-    def _gone(self, key: str, old: Object | None) -> None:
+    def _on_deleted(self, key: str, old: Object | None) -> None:
         """Enqueue the dependents of a deleted object."""
         if old is not None:
-            self._solid.pop(old["metadata"]["uid"], None)
+            self._live_owners.pop(old["metadata"]["uid"], None)
             for resource, dependent in self.dependents.get(old["metadata"]["uid"], ()):
                 self.touched.append(f"delete {resource} {dependent}")
 
-    def _dying(self, resource: str, key: str, old: Object | None, new: Object) -> None:
+    def _on_deletion_started(self, resource: str, key: str, old: Object | None, new: Object) -> None:
         """Enqueue the work for an object whose foreground or orphan deletion has just begun."""
         before = old if old is not None and old["metadata"].get("deletionTimestamp") else None
         if has_finalizer(new, FOREGROUND) and (before is None or not has_finalizer(before, FOREGROUND)):

@@ -43,13 +43,13 @@ CLAIM, VOLUME = "claim ", "volume "
 DELETABLE_PATH = re.compile(r"/tmp/.+")
 
 
-def class_index(obj: Object) -> tuple[str, ...]:
+def class_of_unbound_claim(obj: Object) -> tuple[str, ...]:
     """Index function: the class of a claim that is not bound."""
     return () if BIND_COMPLETED in annotations_of(obj) else (class_of(obj),)
 
 
-def class_of_volume(volume: Object) -> tuple[str, ...]:
-    """Index function: the class of a volume that no claim has."""
+def class_of_unclaimed_volume(volume: Object) -> tuple[str, ...]:
+    """Index function: the class of a PV that has no ``claimRef``."""
     return (class_of(volume),) if volume["spec"].get("claimRef") is None else ()
 
 
@@ -102,8 +102,8 @@ class PersistentVolumeBinder(ControllerBase):
     dormant_without = ("persistentvolumeclaims", "persistentvolumes")
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_keys, VOLUMES: volume_to_keys, CLASSES: class_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
-        CLAIMS: {"unbound": class_index},
-        VOLUMES: {"class": class_of_volume, "claim": claim_of_volume},
+        CLAIMS: {"unbound": class_of_unbound_claim},
+        VOLUMES: {"class": class_of_unclaimed_volume, "claim": claim_of_volume},
         "pods": {"claim": claims_of_pod},
     }
 
@@ -129,22 +129,23 @@ def sync_unbound_claim(claim: Object, view: View) -> Sequence[Intent]:
         return _find_volume(claim, view)
     volume = view.get(VOLUMES, name)
     if volume is None:
-        return _claim_phase(claim, "Pending", None)
+        return _set_claim_phase(claim, "Pending", None)
     if volume["spec"].get("claimRef") is None:
-        why = mismatch(volume, claim)
-        if why:
-            text = f'Cannot bind to requested volume "{name}": {why}'
-            return [EventIntent(claim, "Warning", "VolumeMismatch", text), *_claim_phase(claim, "Pending", None)]
+        problem = mismatch(volume, claim)
+        if problem:
+            text = f'Cannot bind to requested volume "{name}": {problem}'
+            return [EventIntent(claim, "Warning", "VolumeMismatch", text), *_set_claim_phase(claim, "Pending", None)]
         return bind(volume, claim)
     if is_bound_to(volume, claim):
         return bind(volume, claim)
     if BOUND_BY_CONTROLLER in annotations_of(claim):
         return ()
     text = f'volume "{name}" already bound to a different claim.'
-    return [EventIntent(claim, "Warning", "FailedBinding", text), *_claim_phase(claim, "Pending", None)]
+    return [EventIntent(claim, "Warning", "FailedBinding", text), *_set_claim_phase(claim, "Pending", None)]
 
 
 def _find_volume(claim: Object, view: View) -> Sequence[Intent]:
+    """Handle a PVC that names no PV: bind the best match, or assign the default class, or wait for a consumer, or provision."""
     class_name = class_of(claim)
     storage_class = view.get(CLASSES, class_name) if class_name else None
     delayed = waits_for_consumer(claim, storage_class)
@@ -157,7 +158,7 @@ def _find_volume(claim: Object, view: View) -> Sequence[Intent]:
         default = default_of(view.list(CLASSES))
         if default is not None:
             return [update(CLAIMS, {**claim, "spec": {**claim["spec"], "storageClassName": default["metadata"]["name"]}})]
-    pending = _claim_phase(claim, "Pending", None)
+    pending = _set_claim_phase(claim, "Pending", None)
     if delayed and SELECTED_NODE not in annotations_of(claim):
         return [_waiting_event(claim, view), *pending]
     if not class_name:
@@ -170,7 +171,7 @@ def _find_volume(claim: Object, view: View) -> Sequence[Intent]:
 
 
 def _waiting_event(claim: Object, view: View) -> Intent:
-    """Why a claim with delayed binding waits."""
+    """Return the Event that explains what a WaitForFirstConsumer claim is waiting for."""
     names = [
         pod["metadata"]["name"]
         for pod in view.indexed("pods", "claim", key_of(claim)).values()
@@ -182,20 +183,20 @@ def _waiting_event(claim: Object, view: View) -> Intent:
 
 
 def _provision(claim: Object, provisioner: str) -> Sequence[Intent]:
-    """Hand a claim to its external provisioner."""
+    """Request a volume from the external provisioner by annotating the claim."""
     if provisioner == NO_PROVISIONER:
         text = f"no volume plugin matched name: {provisioner}"
         return [EventIntent(claim, "Warning", "ProvisioningFailed", text)]
     annotations = annotations_of(claim)
-    wanted = {STORAGE_PROVISIONER: provisioner, BETA_PROVISIONER: provisioner}
+    new_annotations = {STORAGE_PROVISIONER: provisioner, BETA_PROVISIONER: provisioner}
     text = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the system administrator. "
         "If volume creation is delayed, please verify that the provisioner is running and correctly registered."
     )
     event = EventIntent(claim, "Normal", "ExternalProvisioning", text)
-    if wanted.items() <= annotations.items():
+    if new_annotations.items() <= annotations.items():
         return [event]
-    metadata = {**claim["metadata"], "annotations": {**annotations, **wanted}}
+    metadata = {**claim["metadata"], "annotations": {**annotations, **new_annotations}}
     return [Burst([update(CLAIMS, {**claim, "metadata": metadata})]), event]
 
 
@@ -203,68 +204,69 @@ def sync_bound_claim(claim: Object, view: View) -> Sequence[Intent]:
     """Sync a bound PVC: repair the binding, or mark the claim Lost."""
     name = claim["spec"].get("volumeName")
     if not name:
-        return _lost(claim, "ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!")
+        return _mark_lost(claim, "ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!")
     volume = view.get(VOLUMES, name)
     if volume is None:
-        return _lost(claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
+        return _mark_lost(claim, "ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
     reference = volume["spec"].get("claimRef")
     if reference is None or reference.get("uid") == claim["metadata"]["uid"]:
         return bind(volume, claim)
-    return _lost(claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
+    return _mark_lost(claim, "ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
 
 
-def _lost(claim: Object, reason: str, message: str) -> Sequence[Intent]:
-    writes = _claim_phase(claim, "Lost", None)
+def _mark_lost(claim: Object, reason: str, message: str) -> Sequence[Intent]:
+    writes = _set_claim_phase(claim, "Lost", None)
     return [*writes, EventIntent(claim, "Warning", reason, message)] if writes else ()
 
 
 def bind(volume: Object, claim: Object) -> Sequence[Intent]:
     """Return the four writes of a binding, each sent after the previous one succeeds. Completed steps are skipped."""
 
-    def claim_status(stored: Object) -> Sequence[Intent]:
-        return _claim_phase(stored, "Bound", volume)
+    # The steps are defined last to first, since each one refers to the next.
+    def write_claim_status(stored: Object) -> Sequence[Intent]:
+        return _set_claim_phase(stored, "Bound", volume)
 
-    def to_claim(_: Object) -> Sequence[Intent]:
-        fresh = _with_volume(claim, volume)
-        return claim_status(claim) if fresh is claim else [Burst([update(CLAIMS, fresh)], on_success=claim_status)]
+    def write_claim_spec(_: Object) -> Sequence[Intent]:
+        updated = _with_volume(claim, volume)
+        return write_claim_status(claim) if updated is claim else [Burst([update(CLAIMS, updated)], on_success=write_claim_status)]
 
-    def volume_status(stored: Object) -> Sequence[Intent]:
-        writes = _volume_phase(stored, "Bound", "")
-        return [Burst(writes, on_success=to_claim)] if writes else to_claim(stored)
+    def write_volume_status(stored: Object) -> Sequence[Intent]:
+        writes = _set_volume_phase(stored, "Bound", "")
+        return [Burst(writes, on_success=write_claim_spec)] if writes else write_claim_spec(stored)
 
-    fresh = _with_claim(volume, claim)
-    if fresh is not volume:
-        return [Burst([update(VOLUMES, fresh)], on_success=volume_status)]
-    return volume_status(volume)
+    updated = _with_claim(volume, claim)
+    if updated is not volume:
+        return [Burst([update(VOLUMES, updated)], on_success=write_volume_status)]
+    return write_volume_status(volume)
 
 
 def _with_claim(volume: Object, claim: Object) -> Object:
-    """The volume with its ``claimRef``; the same object if it has it."""
+    """Return the PV with its ``claimRef`` set to the claim. If it is set already, return the same object."""
     metadata = claim["metadata"]
     reference = volume["spec"].get("claimRef")
     if reference is not None and reference.get("uid") == metadata["uid"]:
         return volume
-    own = volume["metadata"]
+    volume_metadata = volume["metadata"]
     if not is_bound_to(volume, claim):
-        own = {**own, "annotations": {**annotations_of(volume), BOUND_BY_CONTROLLER: "yes"}}
-    full = {"kind": "PersistentVolumeClaim", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
-    full |= {"apiVersion": "v1", "resourceVersion": metadata["resourceVersion"]}
-    return {**volume, "metadata": own, "spec": {**volume["spec"], "claimRef": full}}
+        volume_metadata = {**volume_metadata, "annotations": {**annotations_of(volume), BOUND_BY_CONTROLLER: "yes"}}
+    claim_ref = {"kind": "PersistentVolumeClaim", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
+    claim_ref |= {"apiVersion": "v1", "resourceVersion": metadata["resourceVersion"]}
+    return {**volume, "metadata": volume_metadata, "spec": {**volume["spec"], "claimRef": claim_ref}}
 
 
 def _with_volume(claim: Object, volume: Object) -> Object:
-    """The claim with its ``volumeName``; the same object if it has it."""
+    """Return the PVC with its ``volumeName`` and binding annotations set. If they are set already, return the same object."""
     name, annotations = volume["metadata"]["name"], annotations_of(claim)
-    wanted = dict(annotations)
+    new_annotations = dict(annotations)
     if claim["spec"].get("volumeName") != name:
-        wanted[BOUND_BY_CONTROLLER] = "yes"
-    wanted[BIND_COMPLETED] = "yes"
-    if wanted == annotations and claim["spec"].get("volumeName") == name:
+        new_annotations[BOUND_BY_CONTROLLER] = "yes"
+    new_annotations[BIND_COMPLETED] = "yes"
+    if new_annotations == annotations and claim["spec"].get("volumeName") == name:
         return claim
-    return {**claim, "metadata": {**claim["metadata"], "annotations": wanted}, "spec": {**claim["spec"], "volumeName": name}}
+    return {**claim, "metadata": {**claim["metadata"], "annotations": new_annotations}, "spec": {**claim["spec"], "volumeName": name}}
 
 
-def _claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Intent]:
+def _set_claim_phase(claim: Object, phase: str, volume: Object | None) -> list[Intent]:
     """Return the PVC's status update, if the status changed."""
     status = {**(claim.get("status") or {}), "phase": phase}
     if volume is None:
@@ -285,22 +287,22 @@ def sync_volume(volume: Object, view: View) -> Sequence[Intent]:
     """Sync a PV: mark it Available, Bound or Released, and reclaim a released one."""
     reference = volume["spec"].get("claimRef")
     if reference is None or not reference.get("uid"):
-        return _volume_phase(volume, "Available", "")
+        return _set_volume_phase(volume, "Available", "")
     claim = view.get(CLAIMS, f"{reference.get('namespace', '')}/{reference.get('name', '')}")
     if claim is not None and claim["metadata"]["uid"] != reference["uid"]:
         claim = None
     if claim is None:
         phase = (volume.get("status") or {}).get("phase")
         if phase not in ("Released", "Failed"):
-            return _volume_phase(volume, "Released", "")
+            return _set_volume_phase(volume, "Released", "")
         return _reclaim(volume)
     name = claim["spec"].get("volumeName")
     if not name:
         return ()  # the claim's sync completes the binding
     if name == volume["metadata"]["name"]:
-        return _volume_phase(volume, "Bound", "")
+        return _set_volume_phase(volume, "Bound", "")
     if PROVISIONED_BY in annotations_of(volume) and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
-        return _volume_phase(volume, "Released", "") or _reclaim(volume)
+        return _set_volume_phase(volume, "Released", "") or _reclaim(volume)
     return _unbind(volume)
 
 
@@ -333,11 +335,11 @@ def _reclaim(volume: Object) -> Sequence[Intent]:
         return [delete(VOLUMES, "", volume["metadata"]["name"])]
     else:
         message = f"host_path deleter only supports /tmp/.+ but received provided {path}"
-    writes = _volume_phase(volume, "Failed", message)
+    writes = _set_volume_phase(volume, "Failed", message)
     return [*writes, EventIntent(volume, "Warning", "VolumeFailedDelete", message)] if writes else ()
 
 
-def _volume_phase(volume: Object, phase: str, message: str) -> list[Request]:
+def _set_volume_phase(volume: Object, phase: str, message: str) -> list[Request]:
     """Return the PV's status update, if the phase changed."""
     status = {key: value for key, value in (volume.get("status") or {}).items() if key != "message"}
     if status.get("phase") == phase:

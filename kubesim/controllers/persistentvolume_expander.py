@@ -20,7 +20,7 @@ def has_bytes(claim: Object) -> int:
 
 
 @looks_at("spec.resources")
-def grown(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def enqueue_if_expanding(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a bound PVC that requests more than its capacity."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or size_of(new) <= has_bytes(new):
         return ()
@@ -34,7 +34,7 @@ class PersistentVolumeExpander(ControllerBase):
     component = "volume_expand"
     resource = CLAIMS
     dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLAIMS: grown, VOLUMES: nobody}
+    watches: Mapping[str, Mapper] = {CLAIMS: enqueue_if_expanding, VOLUMES: nobody}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Record the ExternalExpanding Event."""
@@ -43,11 +43,11 @@ class PersistentVolumeExpander(ControllerBase):
         if claim is None or volume is None or size_of(claim) <= has_bytes(claim):
             return DONE
         plugin = next((source for source in MIGRATED if source in volume["spec"]), "")
-        text = f"CSI migration enabled for {PLUGINS[plugin]}; waiting for external resizer to expand the pvc" if plugin else WAITING
+        text = f"CSI migration enabled for {PLUGINS[plugin]}; waiting for external resizer to expand the pvc" if plugin else WAITING_MESSAGE
         return Result([EventIntent(claim, "Normal", "ExternalExpanding", text)])
 
 
-WAITING = "waiting for an external controller to expand this PVC"
+WAITING_MESSAGE = "waiting for an external controller to expand this PVC"
 PLUGINS = {
     "awsElasticBlockStore": "kubernetes.io/aws-ebs",
     "azureDisk": "kubernetes.io/azure-disk",

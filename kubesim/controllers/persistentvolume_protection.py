@@ -26,11 +26,11 @@ class VolumeProtectionController(ControllerBase):
         volume = view.get(VOLUMES, key)
         if volume is None:
             return DONE
-        dying = bool(volume["metadata"].get("deletionTimestamp"))
-        if dying and (volume.get("status") or {}).get("phase") == "Bound":
+        terminating = bool(volume["metadata"].get("deletionTimestamp"))
+        if terminating and (volume.get("status") or {}).get("phase") == "Bound":
             return DONE
-        fresh = with_finalizer(volume, FINALIZER, not dying)
-        return DONE if fresh is None else Result([update(VOLUMES, fresh)])
+        updated = with_finalizer(volume, FINALIZER, not terminating)
+        return DONE if updated is None else Result([update(VOLUMES, updated)])
 
 
 CONTROLLER = VolumeProtectionController

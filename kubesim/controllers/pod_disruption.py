@@ -1,4 +1,6 @@
-"""Pod deletion by a controller: set the DisruptionTarget condition, then delete the Pod.
+"""Builds the requests with which a controller deletes a Pod: set its DisruptionTarget condition, then delete it.
+
+The Pod garbage collector and the taint eviction controller use it.
 
 Upstream: pkg/controller/podgc, pkg/controller/tainteviction, pkg/util/pod (PatchPodStatus).
 """
@@ -19,8 +21,8 @@ def disruption_requests(pod: Object, reason: str, message: str, now_ns: int, *, 
     metadata, status = pod["metadata"], pod.get("status") or {}
     namespace, name = metadata["namespace"], metadata["name"]
     body: Object = {}
-    known = next((found for found in status.get("conditions") or () if found["type"] == "DisruptionTarget"), None)
-    if reason and status.get("phase") not in ENDED and (known is None or known["status"] != "True"):
+    existing = next((each for each in status.get("conditions") or () if each["type"] == "DisruptionTarget"), None)
+    if reason and status.get("phase") not in ENDED and (existing is None or existing["status"] != "True"):
         condition = {"type": "DisruptionTarget", "status": "True", "reason": reason, "message": message}
         if metadata.get("generation"):
             condition["observedGeneration"] = metadata["generation"]

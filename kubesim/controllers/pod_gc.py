@@ -3,8 +3,8 @@
 It deletes Pods bound to deleted nodes, terminal Pods above the threshold, and terminating Pods that no kubelet will finish: unscheduled
 ones, and those on a node that is not ready and has the ``out-of-service`` taint.
 
-A node must be missing for 40 s, confirmed by a live GET, before its Pods are failed and deleted. Upstream polls every 20 s; here work runs
-at the same ticks, but only when an event has produced some.
+A node must be missing for 40 s, confirmed by an uncached GET, before its Pods are failed and deleted. Upstream polls every 20 s. Here the
+work runs at the same 20 s ticks, but only if an event has enqueued it.
 
 Upstream: pkg/controller/podgc/gc_controller.go.
 """
@@ -50,15 +50,17 @@ def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[s
     """Enqueue the work that a Pod causes: its node is missing or out of service, it terminates unscheduled, or too many are terminal."""
     if new is None:
         return ()
-    metadata, name = new["metadata"], new["spec"].get("nodeName")
-    is_dying, keys = metadata.get("deletionTimestamp"), []
-    if name:
-        node = view.get("nodes", name)
+    metadata = new["metadata"]
+    node_name = new["spec"].get("nodeName")
+    is_terminating = metadata.get("deletionTimestamp")
+    keys = []
+    if node_name:
+        node = view.get("nodes", node_name)
         if node is None and (old is None or not old["spec"].get("nodeName")):
-            keys.append(f"node {name}")
-        if is_dying and is_out_of_service(node):
-            keys.append(f"service {name}")
-    elif is_dying:
+            keys.append(f"node {node_name}")
+        if is_terminating and is_out_of_service(node):
+            keys.append(f"service {node_name}")
+    elif is_terminating:
         keys.append(f"pod {metadata['namespace']}/{metadata['name']}")
     if len(view.derived(PodsByNode).ended) > ENDED_MAX:
         keys.append(ENDED_KEY)
@@ -66,7 +68,13 @@ def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[s
 
 
 class PodGarbageCollector(ControllerBase):
-    """Reconciles keys "node <name>", "pod <key>" and "ended"."""
+    """Reconciles four forms of key.
+
+    - "node <name>": the Pods of a node that may be missing;
+    - "service <name>": the terminating Pods of an out-of-service node;
+    - "pod <key>": a Pod that is terminating and was never scheduled;
+    - "ended": the terminal Pods above the threshold.
+    """
 
     name = "pod-garbage-collector-controller"
     resource = ""
@@ -74,30 +82,30 @@ class PodGarbageCollector(ControllerBase):
     derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
-        self._missing_ns: dict[str, int] = {}  # node -> the tick at which it was first missing
+        self._missing_since_ns: dict[str, int] = {}  # node -> the tick at which it was first missing
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Wait for the next 20 s tick, or the end of a missing node's quarantine, then delete the Pods."""
-        what, _, name = key.partition(" ")
-        if what == "node" and (view.get("nodes", name) is not None or not list(view.derived(PodsByNode).on(name))):
-            self._missing_ns.pop(name, None)
+        task, _, name = key.partition(" ")
+        if task == "node" and (view.get("nodes", name) is not None or not list(view.derived(PodsByNode).on(name))):
+            self._missing_since_ns.pop(name, None)
             return DONE
         wait_ns = -now_ns % PERIOD_NS
-        if what == "node":
-            wait_ns = self._missing_ns.setdefault(name, now_ns + wait_ns) + QUARANTINE_NS - now_ns
+        if task == "node":
+            wait_ns = self._missing_since_ns.setdefault(name, now_ns + wait_ns) + QUARANTINE_NS - now_ns
         if wait_ns > 0:
             return Result((), wait_ns)
-        if what == "node":
-            return Result([self._orphaned(name, view, now_ns)])
-        if what == "service":
-            return Result(_out_of_service(name, view, now_ns))
-        return Result(_ended(view) if what == ENDED_KEY else _never_ran(name, view, now_ns))
+        if task == "node":
+            return Result([self._collect_orphaned(name, view, now_ns)])
+        if task == "service":
+            return Result(_collect_out_of_service(name, view, now_ns))
+        return Result(_collect_terminal(view) if task == ENDED_KEY else _collect_unscheduled(name, view, now_ns))
 
-    def _orphaned(self, node: str, view: View, now_ns: int) -> Intent:
+    def _collect_orphaned(self, node: str, view: View, now_ns: int) -> Intent:
         """GET the node and, if it is NotFound, fail and delete its Pods."""
 
-        def missing(_: ApiError) -> Sequence[Intent]:
-            self._missing_ns.pop(node, None)  # Pods that replace these get a quarantine of their own
+        def on_not_found(_: ApiError) -> Sequence[Intent]:
+            self._missing_since_ns.pop(node, None)  # if more Pods are bound to this node later, the quarantine starts again
             intents: list[Intent] = []
             for key in view.derived(PodsByNode).on(node):
                 pod = view.get("pods", key)
@@ -106,39 +114,44 @@ class PodGarbageCollector(ControllerBase):
                     intents += disruption_requests(pod, "DeletionByPodGC", message, now_ns, fail=True, gracePeriodSeconds=0)
             return intents
 
-        def found(_: Object) -> Sequence[Intent]:
-            self._missing_ns.pop(node, None)
+        def on_found(_: Object) -> Sequence[Intent]:
+            self._missing_since_ns.pop(node, None)
             return [Again(PERIOD_NS)]
 
-        return Burst([get("nodes", "", node)], found, missing, expected=("NotFound",))
+        return Burst([get("nodes", "", node)], on_found, on_not_found, expected=("NotFound",))
 
 
-def _order(pod: Object) -> tuple[bool, str, str]:
-    """Evicted Pods first, then the oldest."""
+def _deletion_order(pod: Object) -> tuple[bool, str, str]:
+    """Sort key: evicted Pods first, then the oldest."""
     return pod["status"].get("reason") != "Evicted", pod["metadata"].get("creationTimestamp", ""), pod["metadata"]["name"]
 
 
-def _ended(view: View) -> list[Intent]:
-    """Delete the oldest ended Pods beyond the limit, evicted ones first."""
+def _collect_terminal(view: View) -> list[Intent]:
+    """Delete the terminal Pods above the threshold: evicted ones first, then the oldest."""
     pods = [pod for key in view.derived(PodsByNode).ended if (pod := view.get("pods", key)) is not None]
-    chosen = sorted(pods, key=_order)[: max(len(pods) - ENDED_MAX, 0)]
+    chosen = sorted(pods, key=_deletion_order)[: max(len(pods) - ENDED_MAX, 0)]
     return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"], gracePeriodSeconds=0) for pod in chosen]
 
 
-def _never_ran(key: str, view: View, now_ns: int) -> list[Intent]:
+def _collect_unscheduled(key: str, view: View, now_ns: int) -> list[Intent]:
+    """Fail and force-delete a terminating Pod that was never scheduled."""
     pod = view.get("pods", key)
     if pod is None or pod["spec"].get("nodeName") or not pod["metadata"].get("deletionTimestamp"):
         return []
     return [*disruption_requests(pod, "", "", now_ns, fail=True, gracePeriodSeconds=0)]
 
 
-def _out_of_service(node: str, view: View, now_ns: int) -> list[Intent]:
+def _collect_out_of_service(node: str, view: View, now_ns: int) -> list[Intent]:
     """Fail and force-delete the terminating Pods of an out-of-service node."""
     if not is_out_of_service(view.get("nodes", node)):
         return []
     pods = [view.get("pods", key) for key in view.derived(PodsByNode).on(node)]
-    dying = [pod for pod in pods if pod is not None and pod["metadata"].get("deletionTimestamp")]
-    return [each for pod in sorted(dying, key=_order) for each in disruption_requests(pod, "", "", now_ns, fail=True, gracePeriodSeconds=0)]
+    terminating = [pod for pod in pods if pod is not None and pod["metadata"].get("deletionTimestamp")]
+    return [
+        each
+        for pod in sorted(terminating, key=_deletion_order)
+        for each in disruption_requests(pod, "", "", now_ns, fail=True, gracePeriodSeconds=0)
+    ]
 
 
 CONTROLLER = PodGarbageCollector

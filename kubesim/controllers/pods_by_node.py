@@ -1,4 +1,6 @@
-"""Pods by the node they are bound to, and the Pods that have ended: a derived view for the controllers of nodes and Pods.
+"""An index of Pods by the node that they are bound to, and of the Pods in a terminal phase.
+
+Informer events keep it up to date. It is shared by the node lifecycle, taint eviction, Pod garbage collection and endpoint controllers.
 
 Upstream: the "spec.nodeName" indexes of the node lifecycle, taint eviction and Pod GC controllers.
 """
@@ -11,20 +13,21 @@ from kubesim.controllers.view import PODS_BY_NODE, Caches
 from kubesim.types import Object
 
 ENDED_MAX = 12_500  # --terminated-pod-gc-threshold
-NOTHING: dict[str, None] = {}
+EMPTY: dict[str, None] = {}
 
 
 class PodsByNode:
-    """Pod keys by node, in the order first seen. O(1) per event.
+    """Pod keys by node, in the order first seen, and the keys of the terminal Pods in ``ended``. O(1) per event.
 
-    A Pod event gets the PODS_BY_NODE flag if the Pod's node is missing or tainted, it is terminating while unscheduled, or too many Pods
-    are terminal. Most events do not, and skip the mappers that wait for the flag.
+    A Pod event gets the PODS_BY_NODE flag if the Pod's node is missing or tainted, if the Pod is terminating while unscheduled, or if too
+    many
+    Pods are terminal. The event handlers of taint eviction and Pod garbage collection run only for these few events.
     """
 
-    __slots__ = ("_nodes", "_on", "_pods", "ended")
+    __slots__ = ("_by_node", "_nodes", "_pods", "ended")
 
     def __init__(self, caches: Caches) -> None:
-        self._on: dict[str, dict[str, None]] = {}
+        self._by_node: dict[str, dict[str, None]] = {}
         self.ended: dict[str, None] = {}
         self._pods = caches.informer("pods")
         self._nodes = caches.informer("nodes").objects
@@ -32,33 +35,33 @@ class PodsByNode:
 
     def on(self, node: str) -> Iterable[str]:
         """The keys of the Pods bound to a node."""
-        return self._on.get(node, NOTHING)
+        return self._by_node.get(node, EMPTY)
 
     @looks_at("spec", "status.phase=Succeeded|Failed", "metadata.deletionTimestamp")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Update the indexes for a Pod event."""
-        before = old["spec"].get("nodeName") if old is not None else None
-        after = new["spec"].get("nodeName") if new is not None else None
-        if before != after:
-            self._move(key, before, after)
+        old_node = old["spec"].get("nodeName") if old is not None else None
+        new_node = new["spec"].get("nodeName") if new is not None else None
+        if old_node != new_node:
+            self._move(key, old_node, new_node)
         if new is None:
             self.ended.pop(key, None)
-        elif (new.get("status") or NOTHING).get("phase") in ENDED:
+        elif (new.get("status") or EMPTY).get("phase") in ENDED:
             self.ended[key] = None
-        name = after or before
-        if name:
-            node = self._nodes.get(name)
-            told = node is None or "taints" in node["spec"]
+        node_name = new_node or old_node
+        if node_name:
+            node = self._nodes.get(node_name)
+            needs_attention = node is None or "taints" in node["spec"]
         else:
-            told = new is not None and "deletionTimestamp" in new["metadata"]
-        if told or len(self.ended) > ENDED_MAX:
+            needs_attention = new is not None and "deletionTimestamp" in new["metadata"]
+        if needs_attention or len(self.ended) > ENDED_MAX:
             self._pods.changed |= PODS_BY_NODE
 
-    def _move(self, key: str, before: str | None, after: str | None) -> None:
-        if before:
-            pods = self._on[before]
+    def _move(self, key: str, old_node: str | None, new_node: str | None) -> None:
+        if old_node:
+            pods = self._by_node[old_node]
             del pods[key]
             if not pods:
-                del self._on[before]
-        if after:
-            self._on.setdefault(after, {})[key] = None
+                del self._by_node[old_node]
+        if new_node:
+            self._by_node.setdefault(new_node, {})[key] = None

@@ -1,7 +1,7 @@
-"""Incrementally updated usage of each ResourceQuota.
+"""Computes the usage of each ResourceQuota incrementally, for the ResourceQuota controller.
 
-The first query of a quota scans its namespace. Later ones examine only the objects changed since, and terminating Pods whose grace period
-has expired.
+The first query of a quota scans its namespace. Later queries examine only the objects that changed since, and the terminating Pods whose
+grace period has expired.
 
 Upstream: apiserver/pkg/quota/v1/generic (CalculateUsageStats), which rescans all objects each time.
 """
@@ -18,30 +18,33 @@ from kubesim.controllers.view import Caches
 from kubesim.types import Object
 
 
-class Account:
-    """What the objects of one resource use of one quota."""
+class ResourceUsage:
+    """The usage that the objects of one resource contribute to one quota."""
 
-    __slots__ = ("_amounts", "_booked", "changed", "ending")
+    __slots__ = ("_amounts", "_by_object", "changed", "expiries")
 
     def __init__(self, keys: Iterable[str]) -> None:
-        self.changed = dict.fromkeys(keys)
-        self.ending: list[tuple[int, str]] = []  # a heap: until when a Pod that is being deleted counts, and its key
-        self._booked: dict[str, Usage] = {}  # object key -> its usage
-        self._amounts: Counter[tuple[str, str]] = Counter()  # (name, quantity format) -> nanos; a sum prints in its first term's format
+        self.changed = dict.fromkeys(keys)  # the keys of the objects whose usage must be recomputed
+        self.expiries: list[tuple[int, str]] = []  # a heap of (when a terminating Pod stops counting, its key)
+        self._by_object: dict[str, Usage] = {}  # object key -> its usage
+        # (quota name, quantity format) -> total in nano-units. Formats are kept apart because a sum prints in its first term's format.
+        self._amounts: Counter[tuple[str, str]] = Counter()
 
     def take_changed(self, now_ns: int) -> Iterable[str]:
         """Return the keys of the objects whose usage may have changed since the last call."""
         changed, self.changed = self.changed, {}
-        while self.ending and self.ending[0][0] < now_ns:
-            changed[heappop(self.ending)[1]] = None
+        while self.expiries and self.expiries[0][0] < now_ns:
+            changed[heappop(self.expiries)[1]] = None
         return changed
 
-    def book(self, key: str, usage: Usage) -> None:
+    def set_usage(self, key: str, usage: Usage) -> None:
         """Replace an object's recorded usage."""
-        before = self._booked.pop(key, {})
+        old_usage = self._by_object.pop(key, {})
         if usage:
-            self._booked[key] = usage
-        for amounts, sign in ((usage, 1), (before, -1)) if usage != before else ():
+            self._by_object[key] = usage
+        if usage == old_usage:
+            return
+        for amounts, sign in ((usage, 1), (old_usage, -1)):
             for name, text in amounts.items():
                 nanos, format_ = quantity.parse(text)
                 self._amounts[name, format_] += sign * nanos
@@ -49,59 +52,60 @@ class Account:
                     del self._amounts[name, format_]
 
     def add_to(self, total: Usage) -> None:
-        """Add this account's usage to ``total``."""
+        """Add this usage to ``total``."""
         for (name, format_), nanos in self._amounts.items():
             total[name] = quantity.add(total[name], quantity.format_quantity(nanos, format_))
 
 
 class QuotaUsage:
-    """A derived view with one Account per quota and resource."""
+    """The usage of all quotas, with one ``ResourceUsage`` per quota and resource. Informer events mark the objects that changed."""
 
-    __slots__ = ("_accounts", "_caches")
+    __slots__ = ("_caches", "_usages")
 
     def __init__(self, caches: Caches) -> None:
         self._caches = caches
-        self._accounts: dict[str, dict[str, dict[str, Account]]] = {}  # by resource, namespace and the name of the quota
+        self._usages: dict[str, dict[str, dict[str, ResourceUsage]]] = {}  # by resource, namespace and the name of the quota
         caches.informer(RESOURCE).add_keyed_handler(self._on_quota)
 
     def used(self, quota: Object, resources: Iterable[str], now_ns: int) -> Usage:
         """Return a cached quota's usage by the objects of ``resources``. O(objects that changed)."""
         total: Usage = dict.fromkeys(quota["spec"].get("hard") or (), "0")
         for resource in resources:
-            account = self._account(resource, quota["metadata"]["namespace"], quota["metadata"]["name"])
-            for key in account.take_changed(now_ns):
+            resource_usage = self._usage_for(resource, quota["metadata"]["namespace"], quota["metadata"]["name"])
+            for key in resource_usage.take_changed(now_ns):
                 obj = self._caches.get(resource, key)
                 usage = usage_of(resource, obj, now_ns) if obj is not None and covers(quota, resource, obj) else {}
-                account.book(key, {name: amount for name, amount in usage.items() if name in total})
-                if obj is not None and "pods" in usage and (end_ns := counted_until_ns(obj)) is not None:
-                    heappush(account.ending, (end_ns, key))
-            account.add_to(total)
+                resource_usage.set_usage(key, {name: amount for name, amount in usage.items() if name in total})
+                end_ns = counted_until_ns(obj) if obj is not None and "pods" in usage else None
+                if end_ns is not None:
+                    heappush(resource_usage.expiries, (end_ns, key))
+            resource_usage.add_to(total)
         return total
 
-    def _account(self, resource: str, namespace: str, name: str) -> Account:
-        if resource not in self._accounts:
-            self._follow(resource)
-        accounts = self._accounts[resource].setdefault(namespace, {})
-        if name not in accounts:
-            accounts[name] = Account(map(key_of, self._caches.list(resource, namespace)))
-        return accounts[name]
+    def _usage_for(self, resource: str, namespace: str, name: str) -> ResourceUsage:
+        if resource not in self._usages:
+            self._watch(resource)
+        by_quota = self._usages[resource].setdefault(namespace, {})
+        if name not in by_quota:
+            by_quota[name] = ResourceUsage(map(key_of, self._caches.list(resource, namespace)))
+        return by_quota[name]
 
-    def _follow(self, resource: str) -> None:
-        by_namespace = self._accounts[resource] = {}
+    def _watch(self, resource: str) -> None:
+        by_namespace = self._usages[resource] = {}
 
         @looks_at("spec", "metadata.annotations", "metadata.deletionTimestamp", "status.phase=Succeeded|Failed")
         def on_change(key: str, old: Object | None, new: Object | None) -> None:
-            for account in by_namespace.get(key.partition("/")[0], {}).values():
-                account.changed[key] = None
+            for resource_usage in by_namespace.get(key.partition("/")[0], {}).values():
+                resource_usage.changed[key] = None
 
         self._caches.informer(resource).add_keyed_handler(on_change, while_any=by_namespace)
 
     @looks_at("spec")
     def _on_quota(self, key: str, old: Object | None, new: Object | None) -> None:
-        """Drop the accounts of a quota that was deleted or whose spec changed."""
+        """Drop the recorded usage of a quota that was deleted or whose spec changed."""
         if old is None or (new is not None and old["spec"] == new["spec"]):
             return
         namespace, _, name = key.partition("/")
-        for by_namespace in self._accounts.values():
+        for by_namespace in self._usages.values():
             if by_namespace.get(namespace, {}).pop(name, None) is not None and not by_namespace[namespace]:
                 del by_namespace[namespace]

@@ -1,10 +1,11 @@
 """The ReplicaSet controller: keeps ``spec.replicas`` active Pods and counts them in the status.
 
-It creates Pods with slow start and deletes them by rank, at most 500 per sync. It adopts matching orphans, after a live GET of the
-ReplicaSet, and releases Pods that no longer match. Counts come from ``owned_pods.py``; Pods are scanned only to choose which to delete. All
-Pods of a ReplicaSet share its template's dicts and one list of owner references.
+It creates Pods with slow start and deletes them by rank, at most 500 per sync. It adopts matching orphans, after an uncached GET of
+the ReplicaSet, and releases Pods that no longer match. A reconcile that adopts or releases Pods does nothing else. Counts come from
+``owned_pods.py``, so Pods are scanned only to choose which to delete. All Pods of a ReplicaSet share its template's dicts and one list of
+owner references.
 
-Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go). Adoption and release are a reconcile of their own.
+Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go).
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -27,7 +28,7 @@ from kubesim.types import Object
 
 RESOURCE = "replicasets.apps"
 BURST_REPLICAS = 500
-REQUESTS_MAX = 4096
+REQUEST_CACHE_SIZE = 4096
 SelectorOf = Callable[[Object], Selector]
 
 
@@ -65,7 +66,7 @@ def selector_of(replica_set: Object) -> Selector:
 
 
 class ReplicaSetController(ControllerBase):
-    """Reconciles ReplicaSets by ``namespace/name``; a ReplicationController is the same with another selector (its subclass)."""
+    """Reconciles ReplicaSets by ``namespace/name``. A subclass does the same for ReplicationControllers."""
 
     name = "replicaset-controller"
     resource = RESOURCE
@@ -78,35 +79,35 @@ class ReplicaSetController(ControllerBase):
     defers_status = True
 
     def __init__(self) -> None:
-        self._pod_of: dict[str, tuple[Object, Request]] = {}  # ReplicaSet uid -> its template, and the request for a Pod of it
+        self._create_requests: dict[str, tuple[Object, Request]] = {}  # ReplicaSet uid -> (its template, the Pod create request)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Bring the number of active Pods one burst nearer to ``spec.replicas``, and the status up to date."""
+        """Create or delete up to 500 Pods to approach ``spec.replicas``, and update the status."""
         replica_set = view.get(self.resource, key)
         if replica_set is None:
             return DONE
         selector = self.selector_of(replica_set)
         owned = view.derived(OwnedPods)
         group = owned.group(replica_set["metadata"]["uid"])
-        dying = bool(replica_set["metadata"].get("deletionTimestamp"))
-        claims = [] if dying else _claims(self.resource, replica_set, selector, owned, group, view)
-        if claims:
-            return Result(claims)
+        terminating = bool(replica_set["metadata"].get("deletionTimestamp"))
+        ownership_changes = [] if terminating else _adopt_and_release(self.resource, replica_set, selector, owned, group, view)
+        if ownership_changes:
+            return Result(ownership_changes)
         surplus = (group.active if group else 0) - replica_set["spec"].get("replicas", 1)
-        status, wait_ns = counted_status(replica_set, group, now_ns)
+        status, wait_ns = status_counts(replica_set, group, now_ns)
         if self.has_terminating:
             status["terminatingReplicas"] = group.terminating if group else 0
-        if surplus == 0 or dying:
+        if surplus == 0 or terminating:
             return Result(_status_update(self.resource, replica_set, status, None, surplus, now_ns), wait_ns)
         if surplus < 0:
             requests: Sequence[Request] = [self._create_request(replica_set)] * min(-surplus, BURST_REPLICAS)
             event = EventIntent(replica_set, "Normal", "SuccessfulCreate", "Created pod: ")
-            on_failure = _failed(replica_set, "FailedCreate", "Error creating")
+            on_failure = _failure_callback(replica_set, "FailedCreate", "Error creating")
         else:
             assert group is not None
-            requests = _deletes(replica_set, group, view, min(surplus, BURST_REPLICAS), now_ns)
+            requests = _delete_requests(replica_set, group, view, min(surplus, BURST_REPLICAS), now_ns)
             event = EventIntent(replica_set, "Normal", "SuccessfulDelete", "Deleted pod: ")
-            on_failure = _failed(replica_set, "FailedDelete", "Error deleting")
+            on_failure = _failure_callback(replica_set, "FailedDelete", "Error deleting")
 
         def after(error: ApiError | None) -> Sequence[Intent]:
             return _status_update(self.resource, replica_set, status, error, surplus, now_ns)
@@ -117,16 +118,16 @@ class ReplicaSetController(ControllerBase):
         """Return the Pod create request, which is cached and reused for every Pod of the template."""
         template = replica_set["spec"]["template"]
         uid = replica_set["metadata"]["uid"]
-        known = self._pod_of.get(uid)
-        if known is None or known[0] is not template:
+        cached = self._create_requests.get(uid)
+        if cached is None or cached[0] is not template:
             pod = pod_of_template(replica_set, template)
-            make_room(self._pod_of, REQUESTS_MAX)
-            known = self._pod_of[uid] = (template, create("pods", replica_set["metadata"]["namespace"], pod))
-        return known[1]
+            make_room(self._create_requests, REQUEST_CACHE_SIZE)
+            cached = self._create_requests[uid] = (template, create("pods", replica_set["metadata"]["namespace"], pod))
+        return cached[1]
 
 
 def pod_of_template(owner: Object, template: Object) -> Object:
-    """A Pod as its owner asks for it: generated name, the template's labels, annotations, finalizers and spec, and the owner."""
+    """Build a Pod from its owner's template, with a generated name and a controller reference to the owner."""
     metadata: Object = {"generateName": f"{owner['metadata']['name']}-", "namespace": owner["metadata"]["namespace"]}
     for field in ("labels", "annotations", "finalizers"):
         value = (template.get("metadata") or {}).get(field)
@@ -136,8 +137,10 @@ def pod_of_template(owner: Object, template: Object) -> Object:
     return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
 
 
-def _claims(resource: str, replica_set: Object, selector: Selector, owned: OwnedPods, group: PodGroup | None, view: View) -> list[Intent]:
-    """Adoptions and releases that are due."""
+def _adopt_and_release(
+    resource: str, replica_set: Object, selector: Selector, owned: OwnedPods, group: PodGroup | None, view: View
+) -> list[Intent]:
+    """Return the actions that adopt matching orphans and release the Pods that no longer match the selector."""
     orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches)
     intents = _adoptions(resource, replica_set, orphans) if orphans else []
     if group is not None and not all(map(selector.matches, map(dict, group.labels_all))):
@@ -161,15 +164,18 @@ def _adoptions(resource: str, replica_set: Object, orphans: list[Object]) -> lis
     return [Burst([get(resource, metadata["namespace"], metadata["name"])], on_success=adopt)] if active else []
 
 
-def _deletes(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:
+def _delete_requests(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:
     """Return delete requests for the first ``count`` Pods in deletion order."""
     active = [pod for key, state in group.states.items() if state in ACTIVE and (pod := view.get("pods", key)) is not None]
-    chosen = pods_to_delete(active, count, _related_on_node(replica_set, view) if count < len(active) else {}, now_ns)
+    chosen = pods_to_delete(active, count, _related_pods_per_node(replica_set, view) if count < len(active) else {}, now_ns)
     return [delete("pods", pod["metadata"]["namespace"], pod["metadata"]["name"]) for pod in chosen]
 
 
-def _related_on_node(replica_set: Object, view: View) -> dict[str, int]:
-    """Active Pods per node of all ReplicaSets with the same controller; empty without a controller, as upstream."""
+def _related_pods_per_node(replica_set: Object, view: View) -> dict[str, int]:
+    """Count the active Pods per node, over all ReplicaSets that have the same controller as this one.
+
+    As upstream, the result is empty for a ReplicaSet without a controller.
+    """
     owned = view.derived(OwnedPods)
     on_node: dict[str, int] = {}
     owner = controller_uid_of(replica_set)
@@ -182,12 +188,15 @@ def _related_on_node(replica_set: Object, view: View) -> dict[str, int]:
     return on_node
 
 
-def _failed(replica_set: Object, reason: str, what: str) -> Callable[[ApiError], Sequence[Intent]]:
-    return lambda error: (EventIntent(replica_set, "Warning", reason, f"{what}: {error.message}"),)
+def _failure_callback(replica_set: Object, reason: str, prefix: str) -> Callable[[ApiError], Sequence[Intent]]:
+    return lambda error: (EventIntent(replica_set, "Warning", reason, f"{prefix}: {error.message}"),)
 
 
-def counted_status(replica_set: Object, group: PodGroup | None, now_ns: int) -> tuple[Object, int | None]:
-    """The status without conditions, upstream's field order (zeros left out), and the ns until a Pod becomes available by itself."""
+def status_counts(replica_set: Object, group: PodGroup | None, now_ns: int) -> tuple[Object, int | None]:
+    """Return the replica counts for the status, and the ns until the next Pod has been ready for ``minReadySeconds`` (or None).
+
+    Field order and omitted zeros are as upstream.
+    """
     spec = replica_set["spec"]
     status: Object = {"replicas": group.active if group else 0}
     wait_ns = None
@@ -210,7 +219,7 @@ def counted_status(replica_set: Object, group: PodGroup | None, now_ns: int) -> 
 def _status_update(
     resource: str, replica_set: Object, status: Object, error: ApiError | None, surplus: int, now_ns: int
 ) -> Sequence[Intent]:
-    """Write the status if it differs; a failure to create or delete becomes the condition ReplicaFailure."""
+    """Return the status update, if the status changed. An ``error`` from creating or deleting Pods sets ReplicaFailure."""
     old = replica_set.get("status") or {}
     new = {**status, "observedGeneration": replica_set["metadata"].get("generation", 0)}
     conditions = old.get("conditions") or []

@@ -1,6 +1,7 @@
-"""The Pod half of the ResourceClaim controller: creates claims from templates and records their names in the Pod's status.
+"""Creates the ResourceClaims that a Pod requests through ResourceClaimTemplates, and records their names in the Pod's status.
 
-The Pod owns these claims. ``resource_claim_reservations`` is the other half, which releases claims.
+The Pod owns these claims. This is one half of upstream's ResourceClaim controller; ``resource_claim_reservations.py``, which releases
+claims, is the other.
 
 Upstream: pkg/controller/resourceclaim/controller.go (syncPod, handleClaim).
 """
@@ -46,7 +47,7 @@ def pod_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[s
 
 
 def template_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Pods that wait for a template."""
+    """Enqueue the Pods that refer to a new or changed template."""
     return tuple(view.indexed("pods", "template", key_of(new))) if new is not None else ()
 
 
@@ -72,50 +73,55 @@ class ResourceClaimController(ControllerBase):
         if pod is None or pod["metadata"].get("deletionTimestamp") or (pod.get("status") or {}).get("phase") in ENDED:
             return DONE
         status = pod.get("status") or {}
-        noted = {each["name"]: each for each in status.get("resourceClaimStatuses") or ()}
-        mine = {
+        recorded = {each["name"]: each for each in status.get("resourceClaimStatuses") or ()}
+        owned_claims = {
             (claim["metadata"].get("annotations") or {}).get(POD_CLAIM): claim
             for claim in view.indexed(CLAIMS, "pod", key).values()
             if is_controlled_by(claim, pod) and not claim["metadata"].get("deletionTimestamp")
         }
         creations: list[Burst] = []
         intents: list[Intent] = []
-        names = dict(noted)
-        for wanted in pod["spec"].get("resourceClaims") or ():
-            template_name = wanted.get("resourceClaimTemplateName")
-            if not template_name or wanted["name"] in noted:
+        statuses = dict(recorded)
+        for pod_claim in pod["spec"].get("resourceClaims") or ():
+            template_name = pod_claim.get("resourceClaimTemplateName")
+            if not template_name or pod_claim["name"] in recorded:
                 continue
-            claim = mine.get(wanted["name"])
+            claim = owned_claims.get(pod_claim["name"])
             if claim is not None:
-                names[wanted["name"]] = {"name": wanted["name"], "resourceClaimName": claim["metadata"]["name"]}
+                statuses[pod_claim["name"]] = {"name": pod_claim["name"], "resourceClaimName": claim["metadata"]["name"]}
                 continue
             template = view.get(TEMPLATES, f"{pod['metadata']['namespace']}/{template_name}")
             if template is None:
-                why = f'resource claim template "{template_name}": resourceclaimtemplate.resource.k8s.io "{template_name}" not found'
-                text = f"PodResourceClaim {wanted['name']}: {why}"
+                cause = f'resource claim template "{template_name}": resourceclaimtemplate.resource.k8s.io "{template_name}" not found'
+                text = f"PodResourceClaim {pod_claim['name']}: {cause}"
                 intents.append(EventIntent(pod, "Warning", "FailedResourceClaimCreation", text))
                 continue
-            creations.append(Burst([_creation(pod, wanted["name"], template)], on_failure=partial(_refused, pod, wanted["name"])))
+            creations.append(
+                Burst(
+                    [_create_claim_request(pod, pod_claim["name"], template)],
+                    on_failure=partial(_creation_failed_events, pod, pod_claim["name"]),
+                )
+            )
         if creations:
             return Result([*intents, *creations])
-        if names != noted:
-            body = {**pod, "status": {**status, "resourceClaimStatuses": [names[name] for name in sorted(names)]}}
+        if statuses != recorded:
+            body = {**pod, "status": {**status, "resourceClaimStatuses": [statuses[name] for name in sorted(statuses)]}}
             intents.append(update("pods", body, "status"))
         return Result(intents)
 
 
-def _refused(pod: Object, name: str, error: ApiError) -> list[Intent]:
+def _creation_failed_events(pod: Object, name: str, error: ApiError) -> list[Intent]:
     text = f"PodResourceClaim {name}: create ResourceClaim : {error.message}"  # upstream prints the name before it is generated
     return [EventIntent(pod, "Warning", "FailedResourceClaimCreation", text)]
 
 
-def _creation(pod: Object, name: str, template: Object) -> Request:
-    own = (template["spec"].get("metadata")) or {}
+def _create_claim_request(pod: Object, name: str, template: Object) -> Request:
+    template_metadata = (template["spec"].get("metadata")) or {}
     namespace = pod["metadata"]["namespace"]
     metadata: Object = {"generateName": f"{pod['metadata']['name']}-{name}-", "namespace": namespace}
-    if own.get("labels"):
-        metadata["labels"] = own["labels"]
-    metadata["annotations"] = {**(own.get("annotations") or {}), POD_CLAIM: name}
+    if template_metadata.get("labels"):
+        metadata["labels"] = template_metadata["labels"]
+    metadata["annotations"] = {**(template_metadata.get("annotations") or {}), POD_CLAIM: name}
     metadata["ownerReferences"] = [controller_reference(pod)]
     claim = {"kind": "ResourceClaim", "apiVersion": template["apiVersion"], "metadata": metadata, "spec": template["spec"]["spec"]}
     return create(CLAIMS, namespace, claim)

@@ -1,6 +1,7 @@
-"""The claim half of the ResourceClaim controller: removes the reservations of terminal, deleted or replaced Pods.
+"""Releases ResourceClaims: removes the reservations of terminal, deleted or replaced Pods.
 
 An unreserved claim is deallocated, which frees its devices, and then loses its finalizer. A claim generated for a terminal Pod is deleted.
+This is one half of upstream's ResourceClaim controller; ``resource_claim.py``, which creates claims, is the other.
 
 Upstream: pkg/controller/resourceclaim/controller.go (syncClaim).
 """
@@ -21,25 +22,25 @@ FINALIZER = "resource.kubernetes.io/delete-protection"
 def reserved_for(claim: Object) -> tuple[str, ...]:
     """Index function: the Pods that have reserved a claim."""
     namespace = claim["metadata"]["namespace"]
-    users = (claim.get("status") or {}).get("reservedFor") or ()
-    return tuple(f"{namespace}/{each['name']}" for each in users if each["resource"] == "pods" and not each.get("apiGroup"))
+    reservations = (claim.get("status") or {}).get("reservedFor") or ()
+    return tuple(f"{namespace}/{each['name']}" for each in reservations if each["resource"] == "pods" and not each.get("apiGroup"))
 
 
 @only_for("resourceClaims")
 @looks_at("status.phase", "metadata.deletionTimestamp")
 def ended_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The claims of a Pod that has ended or is gone."""
+    """Enqueue the claims of a Pod that is done or has been deleted."""
     pod = new if new is not None else old
-    if pod is None or not pod["spec"].get("resourceClaims") or (new is not None and not has_ended(new)):
+    if pod is None or not pod["spec"].get("resourceClaims") or (new is not None and not is_pod_done(new)):
         return ()
     key = key_of(pod)
     return dict.fromkeys([*view.indexed(CLAIMS, "reserved", key), *view.indexed(CLAIMS, "pod", key)])
 
 
-def has_ended(pod: Object) -> bool:
-    """Whether a Pod will use its claims no more."""
-    is_gone = bool(pod["metadata"].get("deletionTimestamp")) and not pod["spec"].get("nodeName")
-    return (pod.get("status") or {}).get("phase") in ENDED or is_gone
+def is_pod_done(pod: Object) -> bool:
+    """Whether a Pod no longer needs its claims: it is terminal, or it is terminating and was never scheduled."""
+    will_never_run = bool(pod["metadata"].get("deletionTimestamp")) and not pod["spec"].get("nodeName")
+    return (pod.get("status") or {}).get("phase") in ENDED or will_never_run
 
 
 class ResourceClaimReservations(ControllerBase):
@@ -58,30 +59,32 @@ class ResourceClaimReservations(ControllerBase):
         if claim is None:
             return DONE
         metadata, status = claim["metadata"], claim.get("status") or {}
-        users = status.get("reservedFor") or []
-        kept = [each for each in users if not self._is_over(view, metadata["namespace"], each)]
+        reservations = status.get("reservedFor") or []
+        kept = [each for each in reservations if not self._is_stale_reservation(view, metadata["namespace"], each)]
         finalizers = metadata.get("finalizers") or []
-        if kept != users or (not kept and status.get("allocation") and FINALIZER in finalizers):  # only the scheduler's allocations
-            changed = {name: value for name, value in status.items() if name not in ("reservedFor", "allocation", "devices")}
+        # The finalizer marks an allocation that the scheduler made. Other allocations are not undone just because they are unreserved.
+        must_deallocate = not kept and status.get("allocation") and FINALIZER in finalizers
+        if kept != reservations or must_deallocate:
+            new_status = {name: value for name, value in status.items() if name not in ("reservedFor", "allocation", "devices")}
             if kept:
-                changed = {**status, "reservedFor": kept}
-            return Result([update(CLAIMS, {**claim, "status": changed}, "status")])
-        if not users and not status.get("allocation") and FINALIZER in finalizers:
-            left = [each for each in finalizers if each != FINALIZER]
-            return Result([update(CLAIMS, {**claim, "metadata": {**metadata, "finalizers": left}})])
+                new_status = {**status, "reservedFor": kept}
+            return Result([update(CLAIMS, {**claim, "status": new_status}, "status")])
+        if not reservations and not status.get("allocation") and FINALIZER in finalizers:
+            other_finalizers = [each for each in finalizers if each != FINALIZER]
+            return Result([update(CLAIMS, {**claim, "metadata": {**metadata, "finalizers": other_finalizers}})])
         owners = pod_of_claim(claim)
-        if owners and not users and not metadata.get("deletionTimestamp"):
+        if owners and not reservations and not metadata.get("deletionTimestamp"):
             pod = view.get("pods", owners[0])
-            if pod is not None and has_ended(pod):
+            if pod is not None and is_pod_done(pod):
                 request = delete(CLAIMS, metadata["namespace"], metadata["name"], preconditions={"uid": metadata["uid"]})
                 return Result([Burst([request], expected=("NotFound",))])
         return DONE
 
-    def _is_over(self, view: View, namespace: str, user: Object) -> bool:
-        if user["resource"] != "pods" or user.get("apiGroup"):
+    def _is_stale_reservation(self, view: View, namespace: str, reservation: Object) -> bool:
+        if reservation["resource"] != "pods" or reservation.get("apiGroup"):
             return False
-        pod = view.get("pods", f"{namespace}/{user['name']}")
-        return pod is None or pod["metadata"]["uid"] != user["uid"] or has_ended(pod)
+        pod = view.get("pods", f"{namespace}/{reservation['name']}")
+        return pod is None or pod["metadata"]["uid"] != reservation["uid"] or is_pod_done(pod)
 
 
 CONTROLLER = ResourceClaimReservations

@@ -31,7 +31,7 @@ from kubesim.types import Object
 
 IGNORED = frozenset(("events",))
 CLAIMS, SERVICES = "persistentvolumeclaims", "services"
-QUOTA_SHAPES_MAX = 256
+CACHE_SIZE = 256
 RESYNC_NS = 5 * MINUTE
 CHARGED = "charged "  # key prefix for the delayed recalculation after a status change
 
@@ -41,9 +41,9 @@ def counted_resources() -> list[str]:
     return sorted(kind.resource for kind in KINDS.all() if kind.namespaced and kind.resource not in IGNORED)
 
 
-@lru_cache(QUOTA_SHAPES_MAX)
+@lru_cache(CACHE_SIZE)
 def mapper_of(resource: str) -> Mapper:
-    """Return the event handler for a counted resource. It enqueues the namespace's quotas when their usage may have changed."""
+    """Return the event handler for a resource that quotas count. It enqueues the namespace's quotas when their usage may have changed."""
 
     @only_while_any(RESOURCE)
     @looks_at("status.phase" if resource == "pods" else "spec")
@@ -59,8 +59,8 @@ def mapper_of(resource: str) -> Mapper:
 
 def _changes_usage(resource: str, old: Object, new: Object) -> bool:
     if resource == "pods":
-        phases = [(pod.get("status") or {}).get("phase") for pod in (old, new)]
-        return phases[1] in ENDED and phases[0] not in ENDED
+        old_phase, new_phase = [(pod.get("status") or {}).get("phase") for pod in (old, new)]
+        return new_phase in ENDED and old_phase not in ENDED
     return resource in (CLAIMS, SERVICES) and old.get("spec") is not new.get("spec") and old.get("spec") != new.get("spec")
 
 
@@ -82,14 +82,14 @@ class ResourceQuotaController(ControllerBase):
     dormant_without = (resource,)
     rationed = frozenset((RESOURCE,))
     derives: Sequence[Callable[[Any], Any]] = (Discovery,)
-    counted = counted_resources()
-    watches: Mapping[str, Mapper] = {name: mapper_of(name) for name in counted} | {RESOURCE: on_quota}
+    built_in_resources = counted_resources()
+    watches: Mapping[str, Mapper] = {name: mapper_of(name) for name in built_in_resources} | {RESOURCE: on_quota}
 
     def __init__(self) -> None:
         self._due_ns: dict[str, int] = {}  # key -> time of its delayed recalculation
 
-    def custom(self, resource: str) -> Mapper:
-        """Custom resources are counted by ``count/<plural>.<group>``."""
+    def custom_resource_mapper(self, resource: str) -> Mapper:
+        """Watch every custom resource, since a quota can count it as ``count/<plural>.<group>``."""
         return mapper_of(resource)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
@@ -103,27 +103,28 @@ class ResourceQuotaController(ControllerBase):
         if quota is None or quota["metadata"].get("deletionTimestamp"):
             return DONE
         hard = {name: quantity.canonical(quantity.as_text(amount)) for name, amount in (quota["spec"].get("hard") or {}).items()}
-        resources = (*self.counted, *(known.resource for known in view.derived(Discovery).namespaced()))
-        used = view.derived(QuotaUsage).used(quota, _limited(resources, tuple(hard)), now_ns)
+        resources = (*self.built_in_resources, *(custom_kind.resource for custom_kind in view.derived(Discovery).namespaced()))
+        used = view.derived(QuotaUsage).used(quota, _limited_resources(resources, tuple(hard)), now_ns)
         status = quota.get("status") or {}
         if status.get("hard", {}) == hard and status.get("used", {}) == used:
             return DONE
         return Result([update(RESOURCE, {**quota, "status": {"hard": hard, "used": used}}, "status")])
 
 
-@lru_cache(QUOTA_SHAPES_MAX)
-def _limited(resources: tuple[str, ...], names: tuple[str, ...]) -> list[str]:
+@lru_cache(CACHE_SIZE)
+def _limited_resources(resources: tuple[str, ...], names: tuple[str, ...]) -> list[str]:
     """Return the resources whose objects may count towards these quota names."""
-    return [resource for resource in resources if any(_is_about(name, resource) for name in names)]
+    return [resource for resource in resources if any(_may_count(name, resource) for name in names)]
 
 
-def _is_about(name: str, resource: str) -> bool:
+def _may_count(name: str, resource: str) -> bool:
     """Whether a name in a quota may count objects of a resource."""
     if name == count_name(resource) or name == resource:
         return True
     if name.endswith(DEVICES_SUFFIX):
         return resource == DEVICE_CLAIMS
     if resource == "pods":
+        # Any name that is not an object count, a Service limit or a storage class limit may be a compute resource.
         return (
             not name.startswith("count/") and name not in PLAIN_COUNTS and not name.startswith("services.") and "storageclass" not in name
         )

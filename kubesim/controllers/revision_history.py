@@ -23,7 +23,6 @@ DATA_SCHEMA = "io.k8s.api.apps.v1.DaemonSet"  # the data is a patch of spec.temp
 RESOURCE = "controllerrevisions.apps"
 HASH_LABEL = "controller.kubernetes.io/hash"
 POD_LABEL = "controller-revision-hash"
-Plain = dict[str, Any]
 
 
 @looks_at("metadata.ownerReferences")
@@ -33,7 +32,7 @@ def orphans_by_namespace(obj: Object) -> tuple[str, ...]:
 
 
 def patch_of(owner: Object) -> Object:
-    """The data of the revision of an owner's present template."""
+    """Return the revision data for an owner's current template: a patch that replaces ``spec.template``."""
     return {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
 
 
@@ -44,12 +43,12 @@ def template_of(revision: Object) -> Object:
 
 
 def by_revision(revisions: Iterable[Object]) -> list[Object]:
-    """Oldest first; equal numbers by age, then name."""
-    return sorted(revisions, key=lambda found: (found["revision"], found["metadata"]["creationTimestamp"], found["metadata"]["name"]))
+    """Sort revisions by number, oldest first. Ties are broken by creation time, then by name."""
+    return sorted(revisions, key=lambda each: (each["revision"], each["metadata"]["creationTimestamp"], each["metadata"]["name"]))
 
 
 def next_number(revisions: Sequence[Object]) -> int:
-    """One more than the newest of ``revisions`` (oldest first)."""
+    """Return the next revision number. ``revisions`` must be sorted oldest first."""
     return revisions[-1]["revision"] + 1 if revisions else 1
 
 
@@ -61,8 +60,8 @@ def data_hash(data: Object, collision_count: int | None) -> str:
     return safe_encode(str(fnv32a(text)))
 
 
-def new_revision(owner: Object, number: int, collision_count: int | None, annotations: Plain | None = None) -> Object:
-    """The revision of an owner's present template, to be created or compared."""
+def new_revision(owner: Object, number: int, collision_count: int | None, annotations: dict[str, Any] | None = None) -> Object:
+    """Build the ControllerRevision for an owner's current template."""
     data = patch_of(owner)
     hash_ = data_hash(data, collision_count)
     metadata: Object = {
@@ -76,32 +75,39 @@ def new_revision(owner: Object, number: int, collision_count: int | None, annota
     return {"kind": "ControllerRevision", "apiVersion": "apps/v1", "metadata": metadata, "data": data, "revision": number}
 
 
-def equal(revisions: Iterable[Object], data: Object) -> list[Object]:
-    """Those of ``revisions`` that have this data, in their order."""
+def with_equal_data(revisions: Iterable[Object], data: Object) -> list[Object]:
+    """Return the revisions whose data equals ``data``, in their original order."""
     return [revision for revision in revisions if equality.equal(revision["data"], data, DATA_SCHEMA)]
 
 
 class PatchMemo:
     """Caches each owner's current revision, so that an unchanged template is compared with the revisions only once."""
 
-    __slots__ = ("_known",)
+    __slots__ = ("_cache",)
 
     def __init__(self) -> None:
-        self._known: dict[str, tuple[Object, Sequence[Object], Object | None]] = {}
+        # Owner uid -> (its template, its revisions, the result of ``find``).
+        self._cache: dict[str, tuple[Object, Sequence[Object], Object | None]] = {}
 
     def current(self, owner: Object, revisions: Sequence[Object], find: Callable[[], Object | None]) -> Object | None:
         """Return ``find()``, cached for as long as the template and the revisions are the same objects."""
         uid = owner["metadata"]["uid"]
-        known = self._known.get(uid)
+        entry = self._cache.get(uid)
         template = owner["spec"]["template"]
-        if known is not None and known[0] is template and len(known[1]) == len(revisions) and all(map(_is, known[1], revisions)):
-            return known[2]
-        found = find()
-        if len(self._known) > 4096:
-            del self._known[next(iter(self._known))]
-        self._known[uid] = (template, tuple(revisions), found)
-        return found
+        if entry is not None:
+            cached_template, cached_revisions, cached_result = entry
+            if (
+                cached_template is template
+                and len(cached_revisions) == len(revisions)
+                and all(map(_is_same_object, cached_revisions, revisions))
+            ):
+                return cached_result
+        revision = find()
+        if len(self._cache) > 4096:
+            del self._cache[next(iter(self._cache))]
+        self._cache[uid] = (template, tuple(revisions), revision)
+        return revision
 
 
-def _is(one: Object, other: Object) -> bool:
+def _is_same_object(one: Object, other: Object) -> bool:
     return one is other

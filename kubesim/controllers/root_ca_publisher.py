@@ -20,7 +20,7 @@ ROOT_CA = "-----BEGIN CERTIFICATE-----\na2luZCBvZiBhIGNlcnRpZmljYXRl\n-----END C
 
 
 def config_map_to_namespace(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The namespace whose ConfigMap was changed or deleted."""
+    """Enqueue a namespace whose kube-root-ca.crt ConfigMap was changed or deleted."""
     obj = new if new is not None else old
     if obj is None or old is None or obj["metadata"]["name"] != NAME:
         return ()
@@ -36,24 +36,25 @@ class RootCaPublisher(ControllerBase):
 
     def __init__(self, root_ca: str = ROOT_CA) -> None:
         self.data = {"ca.crt": root_ca}
-        self.is_only_publisher = True  # servers that share an etcd may have different CAs and must not overwrite each other
+        # False when several servers share one etcd. They may have different CAs, and must not overwrite each other's.
+        self.is_only_publisher = True
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the ConfigMap, or restore its contents."""
         namespace = view.get("namespaces", key)
         if namespace is None or (namespace.get("status") or {}).get("phase") == "Terminating":
             return DONE
-        known = view.get("configmaps", f"{key}/{NAME}")
-        if known is None:
+        existing = view.get("configmaps", f"{key}/{NAME}")
+        if existing is None:
             metadata = {"name": NAME, "namespace": key, "annotations": ANNOTATIONS}
             config_map = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": self.data}
             return Result([Burst([create("configmaps", key, config_map)])])
-        annotations = known["metadata"].get("annotations") or {}
-        is_anothers = not self.is_only_publisher and (known.get("data") or {}).get("ca.crt", ROOT_CA) != ROOT_CA
-        if (known.get("data") == self.data or is_anothers) and ANNOTATIONS.items() <= annotations.items():
+        annotations = existing["metadata"].get("annotations") or {}
+        has_other_servers_ca = not self.is_only_publisher and (existing.get("data") or {}).get("ca.crt", ROOT_CA) != ROOT_CA
+        if (existing.get("data") == self.data or has_other_servers_ca) and ANNOTATIONS.items() <= annotations.items():
             return DONE
-        metadata = {**known["metadata"], "annotations": {**annotations, **ANNOTATIONS}}
-        return Result([update("configmaps", {**known, "metadata": metadata, "data": self.data})])
+        metadata = {**existing["metadata"], "annotations": {**annotations, **ANNOTATIONS}}
+        return Result([update("configmaps", {**existing, "metadata": metadata, "data": self.data})])
 
 
 CONTROLLER = RootCaPublisher

@@ -1,12 +1,13 @@
-"""The controller manager: shared informers, and a ``Worker`` with a work queue for each controller.
+"""The controller manager: runs controllers over shared informers, with a ``Worker`` and a work queue for each controller.
 
-A change in a cache is mapped to keys (worker.py), a key is reconciled into actions, and the actions become requests (execution.py).
-All keys that are ready are reconciled one after another in one kernel event, so upstream's worker counts have no counterpart.
+A worker maps each cache change to work queue keys and reconciles them (worker.py). A reconcile returns actions, such as API requests, which
+execution.py carries out. All keys that are ready are reconciled one after another in a single event of the simulation kernel, so upstream's
+settings for concurrent workers have no counterpart.
 
 Upstream: cmd/kube-controller-manager.
 """
 
-from __future__ import annotations  # else each closure evaluates and keeps its own
+from __future__ import annotations  # avoids evaluating and storing annotations for every closure
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
@@ -23,7 +24,8 @@ from kubesim.kernel import MILLISECOND, Kernel
 from kubesim.types import Object
 
 BUSY_NS = 10 * MILLISECOND  # how long a key stays in progress after a write
-REPORTS_PER_SECOND, REPORTS_BURST = 100, 100  # --kube-api-qps and --kube-api-burst as upstream's scalability tests set them
+# Each controller's limit on rate-limited updates: --kube-api-qps and --kube-api-burst as upstream's scalability tests set them.
+UPDATES_PER_SECOND, UPDATES_BURST = 100, 100
 # "1.36": a key is not reconciled until the caches show all of its writes (KEP-5647).
 # "pre-1.36": only the controllers with Pod expectations wait, for the Pods that they created or deleted, and for five minutes at most.
 MODES = ("1.36", "pre-1.36")
@@ -43,8 +45,8 @@ class ControllerManager:
         controllers: Sequence[Controller],
         *,
         busy_ns: int = BUSY_NS,
-        reports_per_second: int = REPORTS_PER_SECOND,
-        reports_burst: int = REPORTS_BURST,
+        updates_per_second: int = UPDATES_PER_SECOND,
+        updates_burst: int = UPDATES_BURST,
         mode: str = MODES[0],
     ) -> None:
         if mode not in MODES:
@@ -54,14 +56,14 @@ class ControllerManager:
         self.kernel = kernel
         self.link = link
         self.busy_ns = busy_ns
-        self.new_ration: Callable[[], Ration] = partial(Ration, reports_per_second, reports_burst)
+        self.new_ration: Callable[[], Ration] = partial(Ration, updates_per_second, updates_burst)
         self.informers = InformerFactory(link)
         self.caches = Caches(self.informers.informer, self.informers.when_needed)
         self.observers: list[Observer] = []  # called before each reconcile
         self.workers = [Worker(self, controller) for controller in controllers]
         # By watched resource: each (controller, key) that waits for its cache to change, with the function that requeues it.
         self.blocked: dict[str, dict[tuple[str, str], AddKey]] = {}
-        self._watched: dict[str, None] = {}  # by any controller
+        self._watched: dict[str, None] = {}  # the resources that any controller watches
         self._is_started = False
         names = [controller.name for controller in controllers]
         if len(set(names)) < len(names):
@@ -70,9 +72,9 @@ class ControllerManager:
     def start(self) -> None:
         """Start the informers. Reconciling begins once all caches have synced."""
         for worker in self.workers:
-            worker.wire()
+            worker.register_handlers()
         self._is_started = True
-        self.informers.when_needed(list(self._watched), self._release_with)
+        self.informers.when_needed(list(self._watched), self._add_unblock_handler)
         discovery = self.caches.built(Discovery)
         if discovery is not None:  # some controller handles every kind
             discovery.on_new.append(self._watch_custom)
@@ -89,7 +91,7 @@ class ControllerManager:
         if resource in self._watched:
             return
         for worker in self.workers:
-            mapper = worker.controller.custom(resource)
+            mapper = worker.controller.custom_resource_mapper(resource)
             if mapper is not None:
                 worker.watch({resource: mapper}, worker.queue.add)
 
@@ -98,26 +100,26 @@ class ControllerManager:
         new = dict.fromkeys(filterfalse(self._watched.__contains__, resources))
         self._watched |= new
         if self._is_started:
-            self.informers.when_needed(new, self._release_with)
+            self.informers.when_needed(new, self._add_unblock_handler)
 
-    def _release_with(self, informer: Informer) -> None:
-        """Requeue the keys that wait for a cache at its next change, after the other handlers have run."""
+    def _add_unblock_handler(self, informer: Informer) -> None:
+        """Add the handler that requeues the keys blocked on this informer's cache. It runs at the next change, after the other handlers."""
         blocked = self.blocked[informer.resource] = {}
-        informer.add_handler(partial(_release, blocked), blocked)
+        informer.add_handler(partial(_requeue_blocked, blocked), blocked)
 
     def _start_workers(self) -> None:
         for worker in self.workers:
-            worker.go()
+            worker.start()
 
     def worker(self, name: str) -> Worker:
-        """The worker of a controller. Raises KeyError."""
+        """Return the worker of the controller with this name. Raises KeyError if there is none."""
         for worker in self.workers:
             if worker.controller.name == name:
                 return worker
         raise KeyError(f"no controller named {name!r}")
 
 
-def _release(blocked: dict[tuple[str, str], AddKey], old: Object | None, new: Object | None) -> None:
+def _requeue_blocked(blocked: dict[tuple[str, str], AddKey], old: Object | None, new: Object | None) -> None:
     waiting = list(blocked.items())
     blocked.clear()
     for (_, key), add in waiting:

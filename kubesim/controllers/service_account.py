@@ -13,7 +13,7 @@ NAME = "default"
 
 
 def deleted_to_namespace(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The namespace that has lost its default ServiceAccount."""
+    """Enqueue a namespace whose default ServiceAccount was deleted."""
     if new is not None or old is None or old["metadata"]["name"] != NAME:
         return ()
     return (old["metadata"]["namespace"],)

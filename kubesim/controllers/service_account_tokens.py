@@ -1,6 +1,7 @@
 """The token controller: populates service-account-token Secrets, and deletes them with their ServiceAccount.
 
-In process, tokens are never verified, so the signature is a placeholder. A served cluster signs them with its key.
+An in-process cluster never verifies tokens, so their signature is a placeholder. A cluster that is served over HTTPS replaces ``root_ca``
+and ``sign`` with its real CA certificate and signing function.
 
 Upstream: pkg/controller/serviceaccount/tokens_controller.go.
 """
@@ -65,17 +66,17 @@ class TokensController(ControllerBase):
             preconditions = {"uid": metadata["uid"]}
             return Result([delete("secrets", metadata["namespace"], metadata["name"], preconditions=preconditions)])
         data = secret.get("data") or {}
-        wanted = {"ca.crt": _encoded(self.root_ca), "namespace": _encoded(metadata["namespace"]), **data}
-        if wanted["ca.crt"] == _encoded(ROOT_CA) != _encoded(self.root_ca):  # stored by a cluster that was not served
-            wanted |= {"ca.crt": _encoded(self.root_ca), "token": ""}
-        wanted["token"] = wanted.get("token") or _encoded(self.sign(_claims(secret, account)))
-        if wanted == data and uid:
+        new_data = {"ca.crt": _base64(self.root_ca), "namespace": _base64(metadata["namespace"]), **data}
+        if new_data["ca.crt"] == _base64(ROOT_CA) and self.root_ca != ROOT_CA:  # replace the placeholders of an in-process cluster
+            new_data |= {"ca.crt": _base64(self.root_ca), "token": ""}
+        new_data["token"] = new_data.get("token") or _base64(self.sign(_jwt_claims(secret, account)))
+        if new_data == data and uid:
             return DONE
         metadata = {**metadata, "annotations": {**annotations, ACCOUNT_UID: account["metadata"]["uid"]}}
-        return Result([update("secrets", {**secret, "metadata": metadata, "data": wanted})])
+        return Result([update("secrets", {**secret, "metadata": metadata, "data": new_data})])
 
 
-def _claims(secret: Object, account: Object) -> Object:
+def _jwt_claims(secret: Object, account: Object) -> Object:
     namespace, name = account["metadata"]["namespace"], account["metadata"]["name"]
     return {
         "iss": LEGACY_ISSUER,
@@ -92,7 +93,7 @@ def _placeholder_token(claims: Object) -> str:
     return f"{signed}.{_base64url(blake2b(signed.encode(), digest_size=32).digest())}"
 
 
-def _encoded(text: str) -> str:
+def _base64(text: str) -> str:
     return b64encode(text.encode()).decode()
 
 

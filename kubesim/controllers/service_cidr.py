@@ -1,4 +1,4 @@
-"""The ServiceCIDR controller: marks each range Ready, and blocks its deletion while an IPAddress depends on it alone.
+"""The ServiceCIDR controller: marks each ServiceCIDR Ready, and blocks its deletion while it has an IPAddress that no other one covers.
 
 Upstream: pkg/controller/servicecidrs/servicecidrs_controller.go.
 """
@@ -16,13 +16,13 @@ from kubesim.types import Object
 RANGES, ADDRESSES = "servicecidrs.networking.k8s.io", "ipaddresses.networking.k8s.io"
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 GRACE_NS = 10 * SECOND  # time for every apiserver to see that the range is terminating
-BLOCKED = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
+BLOCKED_MESSAGE = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
 
 
 def range_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the ServiceCIDR and all terminating ones, whose addresses it may now cover."""
-    going = [each["metadata"]["name"] for each in view.list(RANGES) if each["metadata"].get("deletionTimestamp")]
-    return [*going, *([new["metadata"]["name"]] if new is not None else [])]
+    terminating = [each["metadata"]["name"] for each in view.list(RANGES) if each["metadata"].get("deletionTimestamp")]
+    return [*terminating, *([new["metadata"]["name"]] if new is not None else [])]
 
 
 def address_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -41,41 +41,39 @@ class ServiceCidrController(ControllerBase):
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Add the finalizer and the Ready condition, or remove the finalizer from a terminating range that is no longer needed."""
-        known = view.get(RANGES, key)
-        if known is None:
+        service_cidr = view.get(RANGES, key)
+        if service_cidr is None:
             return DONE
-        deleted = known["metadata"].get("deletionTimestamp")
-        if not deleted:
-            fresh = with_finalizer(known, FINALIZER, True)
-            return (
-                Result([update(RANGES, fresh)])
-                if fresh is not None
-                else _say(known, "True", "", "Kubernetes Service CIDR is ready", now_ns)
-            )
-        if _is_needed(known, view):
-            return _say(known, "False", "Terminating", BLOCKED, now_ns)
-        left_ns = parse_time(deleted) + GRACE_NS - now_ns
+        deletion_time = service_cidr["metadata"].get("deletionTimestamp")
+        if not deletion_time:
+            updated = with_finalizer(service_cidr, FINALIZER, True)
+            if updated is not None:
+                return Result([update(RANGES, updated)])
+            return _set_ready_condition(service_cidr, "True", "", "Kubernetes Service CIDR is ready", now_ns)
+        if _is_needed(service_cidr, view):
+            return _set_ready_condition(service_cidr, "False", "Terminating", BLOCKED_MESSAGE, now_ns)
+        left_ns = parse_time(deletion_time) + GRACE_NS - now_ns
         if left_ns > 0:
             return Result(requeue_after_ns=left_ns)
-        fresh = with_finalizer(known, FINALIZER, False)
-        return DONE if fresh is None else Result([update(RANGES, fresh)])
+        updated = with_finalizer(service_cidr, FINALIZER, False)
+        return DONE if updated is None else Result([update(RANGES, updated)])
 
 
-def _say(known: Object, status: str, reason: str, message: str, now_ns: int) -> Result:
+def _set_ready_condition(service_cidr: Object, status: str, reason: str, message: str, now_ns: int) -> Result:
     condition = {"type": "Ready", "status": status, "reason": reason, "message": message}
-    before = (known.get("status") or {}).get("conditions")
+    before = (service_cidr.get("status") or {}).get("conditions")
     conditions = set_condition(before, condition, format_time(now_ns))
-    return DONE if conditions is before else Result([update(RANGES, {**known, "status": {"conditions": conditions}}, "status")])
+    return DONE if conditions is before else Result([update(RANGES, {**service_cidr, "status": {"conditions": conditions}}, "status")])
 
 
-def _is_needed(going: Object, view: View) -> bool:
-    """Whether an address lies in this range and in no other one. O(addresses)."""
-    own = [ip_network(each) for each in going["spec"].get("cidrs") or ()]
-    others = [ip_network(cidr) for each in view.list(RANGES) if each is not going for cidr in each["spec"].get("cidrs") or ()]
-    if all(any(each.version == other.version and each.subnet_of(other) for other in others) for each in own):  # type: ignore[arg-type]
+def _is_needed(service_cidr: Object, view: View) -> bool:
+    """Whether some IPAddress lies in this ServiceCIDR and in no other. O(addresses)."""
+    networks = [ip_network(each) for each in service_cidr["spec"].get("cidrs") or ()]
+    others = [ip_network(cidr) for each in view.list(RANGES) if each is not service_cidr for cidr in each["spec"].get("cidrs") or ()]
+    if all(any(each.version == other.version and each.subnet_of(other) for other in others) for each in networks):  # type: ignore[arg-type]
         return False
     addresses = (ip_address(each["metadata"]["name"]) for each in view.list(ADDRESSES))
-    return any(any(each in one for one in own) and not any(each in other for other in others) for each in addresses)
+    return any(any(each in network for network in networks) and not any(each in other for other in others) for each in addresses)
 
 
 CONTROLLER = ServiceCidrController

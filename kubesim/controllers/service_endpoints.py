@@ -1,8 +1,8 @@
-"""Tracks each Service's desired endpoints, the endpoints in its slices, and the difference, incrementally.
+"""An index of each Service's desired endpoints, the endpoints that its EndpointSlices contain, and the difference between the two.
 
-This is a derived view of Pods, Services, EndpointSlices and Nodes. A Pod event costs the same in a Service of 5,000 endpoints as in one of
-five: the endpoint is built once, compared with its slice, and marked as different until a slice event matches it. ``endpoint_plan.py``
-decides which slices to write.
+The EndpointSlice and Endpoints controllers read it, and events of Pods, Services, EndpointSlices and Nodes keep it up to date. A Pod event
+costs the same in a Service of 5,000 endpoints as in one of five: the Pod's endpoint is built once, compared with the published one, and
+marked as out of sync until a slice event brings the two into agreement. ``endpoint_plan.py`` decides which slices to write.
 
 Upstream: endpointslice/{reconciler,utils}.go, endpointslice/trafficdist, endpointslice/util/controller_utils.go (ShouldPodBeInEndpoints,
 podToEndpoint, FindPort).
@@ -26,17 +26,17 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 TOPOLOGY_ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
 
 PortsKey = tuple[tuple[str, str, int, str], ...]  # name, protocol, port, appProtocol
-Member = tuple[tuple[str, ...], "Facts | None"]  # the Services that select a Pod, and its endpoint-relevant fields
+SelectedPod = tuple[tuple[str, ...], "EndpointFields | None"]  # (keys of the Services that select a Pod, the Pod's fields)
 
 
 class Endpoint(NamedTuple):
-    """An endpoint as it should be: the ports of its slice, and the API object."""
+    """One Pod's endpoint: the ports of the slice that it belongs in, and its entry in that slice's ``endpoints``."""
 
     ports: PortsKey
     value: Object
 
 
-class Facts(NamedTuple):
+class EndpointFields(NamedTuple):
     """The Pod fields that determine its endpoints."""
 
     addresses: tuple[str, ...]
@@ -47,32 +47,36 @@ class Facts(NamedTuple):
     subdomain: str
 
 
-def facts_of(pod: Object) -> Facts | None:
+def endpoint_fields_of(pod: Object) -> EndpointFields | None:
     """Extract a Pod's endpoint-relevant fields. Return None if it is terminal or has no IP."""
     status = pod.get("status") or {}
     if status.get("phase") in ENDED:
         return None
-    addresses = tuple(entry["ip"] for entry in status.get("podIPs") or ()) or ((status["podIP"],) if status.get("podIP") else ())
+    addresses = tuple(entry["ip"] for entry in status.get("podIPs") or ())
+    if not addresses and status.get("podIP"):
+        addresses = (status["podIP"],)
     if not addresses:
         return None
     spec = pod["spec"]
-    dying = bool(pod["metadata"].get("deletionTimestamp"))
-    return Facts(addresses, is_ready(pod), dying, spec.get("nodeName", ""), spec.get("hostname", ""), spec.get("subdomain", ""))
+    is_terminating = bool(pod["metadata"].get("deletionTimestamp"))
+    return EndpointFields(
+        addresses, is_ready(pod), is_terminating, spec.get("nodeName", ""), spec.get("hostname", ""), spec.get("subdomain", "")
+    )
 
 
 def ports_of(service: Object, pod: Object) -> PortsKey:
     """Resolve the Service's target ports for a Pod, skipping named ports that it lacks."""
-    found = []
+    resolved = []
     for port in service["spec"].get("ports") or ():
         protocol = port.get("protocol", "TCP")
         number = _port_number(port.get("targetPort", port["port"]), protocol, pod)
         if number is not None:
-            found.append((port.get("name", ""), protocol, number, port.get("appProtocol") or ""))
-    return tuple(found)
+            resolved.append((port.get("name", ""), protocol, number, port.get("appProtocol") or ""))
+    return tuple(resolved)
 
 
 def _port_number(target: Any, protocol: str, pod: Object) -> int | None:
-    """A number as it is; a name is looked up in the containers, then in the init containers that keep running."""
+    """Resolve a ``targetPort`` to a number. A name is looked up in the containers, then in the sidecars. Return None if it is not found."""
     if not isinstance(target, str):
         return int(target) if target else None
     spec = pod["spec"]
@@ -85,7 +89,7 @@ def _port_number(target: Any, protocol: str, pod: Object) -> int | None:
 
 
 def is_managed(slice_: Object) -> bool:
-    """Whether this controller made the slice."""
+    """Whether the EndpointSlice controller manages the slice."""
     return (slice_["metadata"].get("labels") or {}).get(MANAGED_BY) == MANAGER
 
 
@@ -101,7 +105,7 @@ def slice_ports_key(slice_: Object) -> PortsKey:
 
 
 class Family:
-    """One IP family of a Service: its ``desired`` and ``actual`` endpoints by Pod key, and the keys that are ``different``."""
+    """The endpoints of a Service in one IP family, by Pod key: the ``desired`` ones, and the ``actual`` ones that its slices contain."""
 
     __slots__ = ("actual", "changes", "desired", "different", "groups", "odd", "slices", "type")
 
@@ -110,10 +114,10 @@ class Family:
         self.desired: dict[str, Endpoint] = {}
         self.groups: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
         self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> (slice key, the endpoint in that slice)
-        self.different: dict[str, None] = {}  # in the order in which they diverged
+        self.different: dict[str, None] = {}  # keys of Pods whose two endpoints differ, in the order in which they diverged
         self.changes: dict[str, None] | None = None  # None until the first ``take_changes``
-        self.slices: dict[str, Object] = {}
-        self.odd: dict[str, None] = {}  # slices with a duplicate endpoint, or one that is not a Pod
+        self.slices: dict[str, Object] = {}  # by slice key
+        self.odd: dict[str, None] = {}  # keys of slices that have a duplicate endpoint, or one that is not a Pod
 
     def want(self, key: str, endpoint: Endpoint | None) -> None:
         """Set a Pod's desired endpoint, or remove it with None."""
@@ -133,66 +137,66 @@ class Family:
 
     def take_changes(self) -> Iterable[str]:
         """Return the Pod keys whose desired endpoint changed since the last call, or all on the first. Supports one consumer."""
-        taken, self.changes = self.changes, {}
-        return self.desired if taken is None else taken
+        changed_keys, self.changes = self.changes, {}
+        return self.desired if changed_keys is None else changed_keys
 
     def compare(self, key: str) -> None:
         """Record whether a Pod's desired and actual endpoints differ."""
-        wanted, shown = self.desired.get(key), self.actual.get(key)
-        if (wanted is None and shown is None) or (wanted is not None and shown is not None and wanted == shown[1]):
+        desired, actual = self.desired.get(key), self.actual.get(key)
+        if (desired is None and actual is None) or (desired is not None and actual is not None and desired == actual[1]):
             self.different.pop(key, None)
         else:
             self.different.setdefault(key)
 
     def show(self, slice_key: str, new: Object | None) -> None:
         """Update the actual endpoints from a slice, or None if it was deleted. O(endpoints of the slice)."""
-        before = self.slices.pop(slice_key, None)
+        old_slice = self.slices.pop(slice_key, None)
         self.odd.pop(slice_key, None)
         affected: dict[str, None] = {}
-        for endpoint in (before.get("endpoints") or ()) if before is not None else ():
+        for endpoint in (old_slice.get("endpoints") or ()) if old_slice is not None else ():
             key = pod_key_of(endpoint)
-            known = self.actual.get(key)
-            if known is not None and known[0] == slice_key:
+            existing = self.actual.get(key)
+            if existing is not None and existing[0] == slice_key:
                 del self.actual[key]
                 affected[key] = None
         if new is not None:
             self.slices[slice_key] = new
-            self._claim(slice_key, affected)
-        for odd in list(self.odd):  # an endpoint that left this slice may have had a duplicate in another
-            self._claim(odd, affected)
+            self._index_slice(slice_key, affected)
+        for irregular_key in list(self.odd):  # an endpoint that left this slice may have had a duplicate in another
+            self._index_slice(irregular_key, affected)
         for key in affected:
             self.compare(key)
 
-    def _claim(self, slice_key: str, affected: dict[str, None]) -> None:
-        """Record the slice's endpoints that no other slice has. Mark it ``odd`` if it has duplicates or non-Pod endpoints."""
+    def _index_slice(self, slice_key: str, affected: dict[str, None]) -> None:
+        """Record the slice's endpoints that no other slice has. Add it to ``is_irregular`` if it has duplicates or non-Pod endpoints."""
         slice_ = self.slices[slice_key]
         ports = slice_ports_key(slice_)
-        mine = set()
-        odd = False
+        seen_keys = set()
+        is_irregular = False
         for endpoint in slice_.get("endpoints") or ():
             key = pod_key_of(endpoint)
-            known = self.actual.get(key)
-            if not key or key in mine or (known is not None and known[0] != slice_key):
-                odd = True
+            existing = self.actual.get(key)
+            if not key or key in seen_keys or (existing is not None and existing[0] != slice_key):
+                is_irregular = True
                 continue
-            mine.add(key)
-            if known is None:
+            seen_keys.add(key)
+            if existing is None:
                 self.actual[key] = (slice_key, Endpoint(ports, endpoint))
                 affected[key] = None
-        if odd:
+        if is_irregular:
             self.odd[slice_key] = None
         else:
             self.odd.pop(slice_key, None)
 
 
 def pod_key_of(endpoint: Object) -> str:
-    """The key of the Pod that an endpoint stands for, empty if it is none."""
+    """Return the key of the Pod that an endpoint refers to, or "" if its target is not a Pod."""
     target = endpoint.get("targetRef") or {}
     return f"{target.get('namespace', '')}/{target.get('name', '')}" if target.get("kind") == "Pod" else ""
 
 
 class ServiceState:
-    """A Service with a selector: its IP families, and its managed slices of an ``unsupported`` address type."""
+    """A Service that has a selector, with its endpoints per IP family."""
 
     __slots__ = ("families", "selector", "service", "unsupported")
 
@@ -200,40 +204,40 @@ class ServiceState:
         self.service = service
         self.selector: Selector = from_labels(service["spec"]["selector"])
         self.families = {type_: Family(type_) for type_ in service["spec"].get("ipFamilies") or ["IPv4"]}
-        self.unsupported: dict[str, None] = {}
+        self.unsupported: dict[str, None] = {}  # keys of its slices whose address type is none of its IP families
 
-    def show(self, key: str, slice_: Object, shown: bool) -> None:
-        """Add or update a slice of this Service, or remove it if ``shown`` is false."""
+    def show(self, key: str, slice_: Object, exists: bool) -> None:
+        """Add or update a slice of this Service, or remove it if ``exists`` is false."""
         family = self.families.get(slice_["addressType"])
         if family is not None:
-            family.show(key, slice_ if shown else None)
-        elif shown:
+            family.show(key, slice_ if exists else None)
+        elif exists:
             self.unsupported[key] = None
         else:
             self.unsupported.pop(key, None)
 
 
 class ServiceEndpoints:
-    """The derived view of all Services' endpoints.
+    """The endpoint state of every Service that has a selector, in ``by_key``.
 
-    ``touched`` holds the keys of the Services affected by the event being delivered. If there are any, the event gets the SERVICE_ENDPOINTS
-    flag.
+    ``touched`` has the keys of the Services that the informer event being delivered affects. If there are any, the event gets the
+    SERVICE_ENDPOINTS flag, which triggers the controllers' event handlers.
     """
 
-    __slots__ = ("_caches", "_members", "_missing", "_selectors", "by_key", "touched")
+    __slots__ = ("_caches", "_pods_without_node", "_selected_pods", "_selectors", "by_key", "touched")
 
     def __init__(self, caches: Caches) -> None:
         self.by_key: dict[str, ServiceState] = {}
         self.touched: dict[str, None] = {}
         self._caches = caches
-        self._members: dict[str, Member] = {}  # by key, the Pods that some Service selects
+        self._selected_pods: dict[str, SelectedPod] = {}  # by key, the Pods that some Service selects
         self._selectors: SelectorIndex[str] = SelectorIndex()  # by Service key
-        self._missing: dict[str, dict[str, None]] = {}  # missing Node -> keys of the Pods bound to it
+        self._pods_without_node: dict[str, dict[str, None]] = {}  # missing Node -> keys of the Pods bound to it
         for resource, handler in (("nodes", self.on_node), ("services", self.on_service), ("pods", self.on_pod), (SLICES, self.on_slice)):
             caches.informer(resource).add_keyed_handler(handler, while_any=self.by_key if resource == "pods" else None)
 
-    def _tell(self, resource: str) -> None:
-        """Flag the current event if it touched a Service, so that the mappers that read ``touched`` run."""
+    def _flag_event(self, resource: str) -> None:
+        """Flag the current event if it affected a Service, so that the event handlers that read ``touched`` run."""
         if self.touched:
             self._caches.informer(resource).changed |= SERVICE_ENDPOINTS
 
@@ -242,21 +246,21 @@ class ServiceEndpoints:
     def on_service(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Service event. A spec change recomputes the endpoints of all its Pods."""
         self.touched = {key: None}
-        self._tell("services")
-        known = self.by_key.get(key)
-        if known is not None and old is not None and new is not None and known.service["spec"] == new["spec"]:
-            known.service = new
+        self._flag_event("services")
+        old_state = self.by_key.get(key)
+        if old_state is not None and old is not None and new is not None and old_state.service["spec"] == new["spec"]:
+            old_state.service = new
             return
         namespace = key.partition("/")[0]
-        pods = {} if known is None else {**self._caches.selected("pods", namespace, known.selector)}
+        pods = {} if old_state is None else {**self._caches.selected("pods", namespace, old_state.selector)}
         if new is None or not new["spec"].get("selector") or new["spec"].get("type") == "ExternalName":
             self.by_key.pop(key, None)
             self._selectors.remove(key)
         else:
             state = self.by_key[key] = ServiceState(new)
             self._selectors.set(key, state.selector, (namespace,))
-            ours = from_labels({SERVICE_LABEL: new["metadata"]["name"], MANAGED_BY: MANAGER})
-            for slice_key, slice_ in self._caches.selected(SLICES, namespace, ours).items():
+            slice_selector = from_labels({SERVICE_LABEL: new["metadata"]["name"], MANAGED_BY: MANAGER})
+            for slice_key, slice_ in self._caches.selected(SLICES, namespace, slice_selector).items():
                 state.show(slice_key, slice_, True)
             pods.update(self._caches.selected("pods", namespace, state.selector))
         for pod_key, pod in pods.items():
@@ -272,55 +276,60 @@ class ServiceEndpoints:
         """Handle a Pod event. O(its Services) if a relevant field changed."""
         self.touched = {}
         if new is None:
-            self._drop(key)
+            self._remove_pod(key)
         else:
-            self._take(key, old, new)
-        self._tell("pods")
+            self._update_pod(key, old, new)
+        self._flag_event("pods")
 
-    def _take(self, key: str, old: Object | None, new: Object) -> None:
+    def _update_pod(self, key: str, old: Object | None, new: Object) -> None:
         if old is None or old["metadata"].get("labels") is not new["metadata"].get("labels"):
             self._refresh(key, new)
-        elif key in self._members:
-            services, before = self._members[key]
-            facts = facts_of(new)
-            if facts != before or old["spec"] is not new["spec"]:
-                self._members[key] = (services, facts)
-                self._want_all(key, new, services, facts)
+        elif key in self._selected_pods:
+            services, old_fields = self._selected_pods[key]
+            fields = endpoint_fields_of(new)
+            if fields != old_fields or old["spec"] is not new["spec"]:
+                self._selected_pods[key] = (services, fields)
+                self._set_endpoints(key, new, services, fields)
 
     def _refresh(self, key: str, pod: Object) -> None:
         """Find out which Services select a Pod, and bring all its endpoints up to date."""
         services = self._selectors.selecting(pod["metadata"].get("namespace", ""), pod["metadata"].get("labels") or {})
-        self._drop(key, but=services)
+        self._remove_pod(key, keep=services)
         if services:
-            facts = facts_of(pod)
-            self._members[key] = (services, facts)
-            self._want_all(key, pod, services, facts)
+            fields = endpoint_fields_of(pod)
+            self._selected_pods[key] = (services, fields)
+            self._set_endpoints(key, pod, services, fields)
 
-    def _drop(self, key: str, but: tuple[str, ...] = ()) -> None:
-        services, _ = self._members.pop(key, ((), None))
+    def _remove_pod(self, key: str, keep: tuple[str, ...] = ()) -> None:
+        """Remove a Pod's desired endpoints from its Services, except from those in ``keep``."""
+        services, _ = self._selected_pods.pop(key, ((), None))
         for service in services:
-            if service not in but:
-                self._want(key, None, service, None)
+            if service not in keep:
+                self._set_endpoint(key, None, service, None)
 
-    def _want_all(self, key: str, pod: Object, services: tuple[str, ...], facts: Facts | None) -> None:
+    def _set_endpoints(self, key: str, pod: Object, services: tuple[str, ...], fields: EndpointFields | None) -> None:
         for service in services:
-            self._want(key, pod, service, facts)
+            self._set_endpoint(key, pod, service, fields)
 
-    def _want(self, key: str, pod: Object | None, service_key: str, facts: Facts | None) -> None:
+    def _set_endpoint(self, key: str, pod: Object | None, service_key: str, fields: EndpointFields | None) -> None:
+        """Set a Pod's desired endpoint in each IP family of a Service, or remove it if ``fields`` is None.
+
+        A Pod whose node is missing has no endpoint, unless the Service sets ``publishNotReadyAddresses``.
+        """
         state = self.by_key.get(service_key)
         if state is None:
             return
         self.touched[service_key] = None
         node = None
-        if facts is not None and pod is not None:
-            node = self._caches.get("nodes", facts.node) if facts.node else None
-            if node is None and facts.node and not state.service["spec"].get("publishNotReadyAddresses"):
-                self._missing.setdefault(facts.node, {})[key] = None
-                facts = None
+        if fields is not None and pod is not None:
+            node = self._caches.get("nodes", fields.node) if fields.node else None
+            if node is None and fields.node and not state.service["spec"].get("publishNotReadyAddresses"):
+                self._pods_without_node.setdefault(fields.node, {})[key] = None
+                fields = None
         for family in state.families.values():
             endpoint = None
-            if facts is not None and pod is not None:
-                endpoint = endpoint_of(state.service, pod, facts, node, family.type)
+            if fields is not None and pod is not None:
+                endpoint = endpoint_of(state.service, pod, fields, node, family.type)
             family.want(key, endpoint)
 
     # -- Nodes and slices --
@@ -329,20 +338,21 @@ class ServiceEndpoints:
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:
         """Recompute the endpoints of a node's Pods when it is added, deleted or changes its zone."""
         self.touched = {}
-        waiting = self._missing.pop(name, None)
+        waiting = self._pods_without_node.pop(name, None)
         if old is not None and new is not None and _zone_of(old) == _zone_of(new) and not waiting:
             return
-        for key in self._caches.derived(PodsByNode).on(name) if old is not None else waiting or ():
+        pod_keys = self._caches.derived(PodsByNode).on(name) if old is not None else (waiting or ())
+        for key in pod_keys:
             pod = self._caches.get("pods", key)
             if pod is not None:
                 self._refresh(key, pod)
-        self._tell("nodes")
+        self._flag_event("nodes")
 
     def on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle an event of a slice that the EndpointSlice controller manages."""
         self.touched = {}
-        known = new if new is not None else old
-        if known is None or not (is_managed(known) or (old is not None and is_managed(old))):
+        latest = new if new is not None else old
+        if latest is None or not (is_managed(latest) or (old is not None and is_managed(old))):
             return
         keys: dict[str, None] = {}
         for slice_ in (old, new):
@@ -357,35 +367,36 @@ class ServiceEndpoints:
             elif old is not None:
                 state.show(key, old, False)
         self.touched = keys
-        self._tell(SLICES)
+        self._flag_event(SLICES)
 
 
-def endpoint_of(service: Object, pod: Object, facts: Facts, node: Object | None, type_: str) -> Endpoint | None:
-    """The endpoint of a Pod for a Service in one family, None without an address of it. Fields in upstream's order."""
-    addresses = [address for address in facts.addresses if (":" in address) == (type_ == "IPv6")]
+def endpoint_of(service: Object, pod: Object, fields: EndpointFields, node: Object | None, type_: str) -> Endpoint | None:
+    """Build a Pod's endpoint for one IP family of a Service, or return None if the Pod has no address in that family."""
+    addresses = [address for address in fields.addresses if (":" in address) == (type_ == "IPv6")]
     if not addresses:
         return None
     spec, metadata = service["spec"], pod["metadata"]
-    ready = bool(spec.get("publishNotReadyAddresses")) or (facts.ready and not facts.terminating)
-    value: Object = {"addresses": addresses, "conditions": {"ready": ready, "serving": facts.ready, "terminating": facts.terminating}}
-    if facts.hostname and facts.subdomain == service["metadata"]["name"]:
-        value["hostname"] = facts.hostname
+    ready = bool(spec.get("publishNotReadyAddresses")) or (fields.ready and not fields.terminating)
+    value: Object = {"addresses": addresses, "conditions": {"ready": ready, "serving": fields.ready, "terminating": fields.terminating}}
+    if fields.hostname and fields.subdomain == service["metadata"]["name"]:
+        value["hostname"] = fields.hostname
     value["targetRef"] = {"kind": "Pod", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
-    if facts.node:
-        value["nodeName"] = facts.node
+    if fields.node:
+        value["nodeName"] = fields.node
     zone = _zone_of(node) if node is not None else ""
     if zone:
         value["zone"] = zone
     if ready and spec.get("trafficDistribution"):
-        hints = _hints(service, facts.node, zone)
+        hints = _hints(service, fields.node, zone)
         if hints:
             value["hints"] = hints
     return Endpoint(ports_of(service, pod), value)
 
 
 def _hints(service: Object, node: str, zone: str) -> Object:
-    """Return a ready endpoint's ``trafficDistribution`` hints: its zone, and its node for PreferSameNode. Topology mode Auto overrides
-    them.
+    """Return a ready endpoint's ``trafficDistribution`` hints: its zone, and also its node for PreferSameNode.
+
+    There are no hints if the Service's topology mode annotation is Auto.
     """
     annotations = service["metadata"].get("annotations") or {}
     if next((annotations[name] for name in TOPOLOGY_ANNOTATIONS if name in annotations), "") in ("Auto", "auto"):

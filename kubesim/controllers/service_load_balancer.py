@@ -37,7 +37,7 @@ def addresses_of(service: Object) -> list[str]:
 
 @looks_at("spec", "metadata.deletionTimestamp", "metadata.finalizers")
 def service_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A Service that wants a balancer, or has one."""
+    """Enqueue a Service that needs a load balancer or still has one."""
     return (key_of(new),) if new is not None and (wants_balancer(new) or has_balancer(new)) else ()
 
 
@@ -52,68 +52,72 @@ class ServiceLoadBalancer(ControllerBase):
 
     def __init__(self, pool: str = POOL) -> None:
         self._pool = network_of(pool)
-        self._next = 1
-        self._given: dict[str, str] | None = None  # address -> Service key, initialized from the cache
-        self._owned: dict[str, str] = {}  # Service key -> address
+        self._next = 1  # the position in the pool at which the search for a free address starts
+        self._service_by_address: dict[str, str] | None = None  # address -> Service key, initialized from the cache
+        self._address_by_service: dict[str, str] = {}  # Service key -> address
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Ensure that there is a balancer, or that there is none."""
+        """Give the Service a load balancer address if it needs one, or release the address if it no longer does."""
         service = view.get("services", key)
-        if self._given is None:
-            self._given = {address: key_of(each) for each in view.list("services") for address in addresses_of(each)}
-            self._owned = {owner: address for address, owner in self._given.items()}
+        if self._service_by_address is None:
+            self._service_by_address = {address: key_of(each) for each in view.list("services") for address in addresses_of(each)}
+            self._address_by_service = {owner: address for address, owner in self._service_by_address.items()}
         if service is None:
             return DONE
         if not wants_balancer(service):
             return Result(self._release(service)) if has_balancer(service) else DONE
         if has_balancer(service) and addresses_of(service):
             return DONE
-        begin = EventIntent(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer")
-        address = self._take(key, service["spec"].get("loadBalancerIP") or "")
+        start_event = EventIntent(service, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer")
+        address = self._allocate(key, service["spec"].get("loadBalancerIP") or "")
         if not address:
             text = "Error syncing load balancer: failed to ensure load balancer: the pool has no such address left"
-            return Result([begin, EventIntent(service, "Warning", "SyncLoadBalancerFailed", text)])
-        done = EventIntent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer")
+            return Result([start_event, EventIntent(service, "Warning", "SyncLoadBalancerFailed", text)])
+        done_event = EventIntent(service, "Normal", "EnsuredLoadBalancer", "Ensured load balancer")
 
-        def status(stored: Object) -> Sequence[Intent]:
+        def write_status(stored: Object) -> Sequence[Intent]:
             ingress = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
-            return [update("services", {**stored, "status": {**(stored.get("status") or {}), **ingress}}, "status"), done]
+            return [update("services", {**stored, "status": {**(stored.get("status") or {}), **ingress}}, "status"), done_event]
 
-        marked = with_finalizer(service, FINALIZER, True)
-        return Result([begin, *(status(service) if marked is None else [Burst([update("services", marked)], on_success=status)])])
+        with_cleanup_finalizer = with_finalizer(service, FINALIZER, True)
+        if with_cleanup_finalizer is None:
+            return Result([start_event, *write_status(service)])
+        return Result([start_event, Burst([update("services", with_cleanup_finalizer)], on_success=write_status)])
 
     def _release(self, service: Object) -> Sequence[Intent]:
-        assert self._given is not None
-        self._given.pop(self._owned.pop(key_of(service), ""), None)
-        begin = EventIntent(service, "Normal", "DeletingLoadBalancer", "Deleting load balancer")
-        done = EventIntent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
+        assert self._service_by_address is not None
+        self._service_by_address.pop(self._address_by_service.pop(key_of(service), ""), None)
+        start_event = EventIntent(service, "Normal", "DeletingLoadBalancer", "Deleting load balancer")
+        done_event = EventIntent(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
 
-        def unmark(stored: Object) -> Sequence[Intent]:
-            fresh = with_finalizer(stored, FINALIZER, False)
-            return [done] if fresh is None else [update("services", fresh), done]
+        def remove_finalizer(stored: Object) -> Sequence[Intent]:
+            updated = with_finalizer(stored, FINALIZER, False)
+            return [done_event] if updated is None else [update("services", updated), done_event]
 
         if not addresses_of(service):
-            return [begin, *unmark(service)]
+            return [start_event, *remove_finalizer(service)]
         cleared = {**service, "status": {**service["status"], "loadBalancer": {}}}
-        return [begin, Burst([update("services", cleared, "status")], on_success=unmark)]
+        return [start_event, Burst([update("services", cleared, "status")], on_success=remove_finalizer)]
 
-    def _take(self, key: str, wanted: str) -> str:
+    def _allocate(self, key: str, requested: str) -> str:
         """Allocate a Service's current or requested address, else the next free one. Return "" if it is unavailable."""
-        assert self._given is not None
-        known = self._owned.get(key, "")
-        if known and wanted in ("", known):
-            return known
-        found = wanted or self._free(self._given)
-        if not found or self._given.get(found, key) != key:
+        assert self._service_by_address is not None
+        current = self._address_by_service.get(key, "")
+        if current and requested in ("", current):
+            return current
+        chosen = requested or self._next_free_address(self._service_by_address)
+        if not chosen or self._service_by_address.get(chosen, key) != key:
             return ""
-        self._given[found], self._owned[key] = key, found
-        return found
+        self._service_by_address[chosen] = key
+        self._address_by_service[key] = chosen
+        return chosen
 
-    def _free(self, given: Mapping[str, str]) -> str:
+    def _next_free_address(self, allocated: Mapping[str, str]) -> str:
+        """Return the next unallocated address, or "" if there is none. The pool's first and last addresses are never used."""
         for _ in range(self._pool.num_addresses - 2):
             address = str(self._pool[self._next])
             self._next = self._next + 1 if self._next + 2 < self._pool.num_addresses else 1
-            if address not in given:
+            if address not in allocated:
                 return address
         return ""
 

@@ -26,7 +26,7 @@ def no_execute_taints(node: Object | None) -> list[Object]:
 @only_while_any("pods")
 @looks_at("spec.taints")
 def node_to_pods(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """All Pods of a node whose NoExecute taints changed."""
+    """Enqueue all Pods of a node whose NoExecute taints changed."""
     if new is None or no_execute_taints(old) == no_execute_taints(new):
         return ()
     return list(view.derived(PodsByNode).on(new["metadata"]["name"]))
@@ -56,24 +56,24 @@ def tolerates(toleration: Object, taint: Object) -> bool:
 
 
 def tolerated_seconds(pod: Object, taints: Sequence[Object]) -> int | None:
-    """How long the Pod may stay: 0 if it does not tolerate some taint, None for ever."""
+    """Return how long a Pod tolerates these taints: 0 if it does not tolerate one of them, or None for no limit."""
     tolerations = pod["spec"].get("tolerations") or ()
     shortest = FOREVER
     for taint in taints:
-        used = next((toleration for toleration in tolerations if tolerates(toleration, taint)), None)
-        if used is None:
+        matching = next((toleration for toleration in tolerations if tolerates(toleration, taint)), None)
+        if matching is None:
             return 0
-        seconds = used.get("tolerationSeconds")
+        seconds = matching.get("tolerationSeconds")
         if seconds is not None:
             shortest = max(seconds, 0) if shortest is None else min(shortest, max(seconds, 0))
     return shortest
 
 
-def _event(key: str, what: str) -> EventIntent:
+def _event(key: str, prefix: str) -> EventIntent:
     """Return a TaintManagerEviction Event. As upstream, its Pod reference has no uid."""
     namespace, _, name = key.partition("/")
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}}
-    return EventIntent(pod, "Normal", "TaintManagerEviction", f"{what} Pod {key}")
+    return EventIntent(pod, "Normal", "TaintManagerEviction", f"{prefix} Pod {key}")
 
 
 class TaintEvictionController(ControllerBase):
@@ -85,25 +85,26 @@ class TaintEvictionController(ControllerBase):
     derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
-        self._due: dict[str, tuple[str, int]] = {}  # Pod key -> (uid, scheduled eviction time)
+        self._scheduled_evictions: dict[str, tuple[str, int]] = {}  # Pod key -> (uid, scheduled eviction time)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Evict the Pod, or schedule or cancel its eviction. A scheduled time does not change while all taints remain tolerated."""
-        pod, begun = view.get("pods", key), self._due.get(key)
+        pod = view.get("pods", key)
+        scheduled = self._scheduled_evictions.get(key)  # (uid, eviction time), or None
         if pod is None:
             return Result(self._cancel(key, now_ns))
         metadata = pod["metadata"]
-        if begun is not None and begun[0] != metadata["uid"]:
+        if scheduled is not None and scheduled[0] != metadata["uid"]:
             return Result(self._cancel(key, now_ns), 1)  # a new Pod with the same name: requeue
         taints = no_execute_taints(view.get("nodes", pod["spec"].get("nodeName", "")))
         seconds = tolerated_seconds(pod, taints) if taints else FOREVER
         if seconds is None:
             return Result(self._cancel(key, now_ns))
-        if begun is None and metadata.get("deletionTimestamp"):
+        if scheduled is None and metadata.get("deletionTimestamp"):
             return DONE
         events: list[Intent] = []
         if seconds:
-            _, due_ns = begun or self._due.setdefault(key, (metadata["uid"], now_ns + seconds * SECOND))
+            _, due_ns = scheduled or self._scheduled_evictions.setdefault(key, (metadata["uid"], now_ns + seconds * SECOND))
             if now_ns < due_ns:
                 return Result((), due_ns - now_ns)
         else:
@@ -114,7 +115,7 @@ class TaintEvictionController(ControllerBase):
 
     def _cancel(self, key: str, now_ns: int) -> list[Intent]:
         """Cancel a Pod's scheduled eviction. Record an Event if it was still pending, even if the Pod is gone."""
-        _, due_ns = self._due.pop(key, ("", 0))
+        _, due_ns = self._scheduled_evictions.pop(key, ("", 0))
         return [_event(key, "Cancelling deletion of")] if now_ns < due_ns else []
 
 

@@ -1,7 +1,7 @@
-"""The pod-template-hash of a template: FNV-1a over its canonical form, in upstream's alphabet without vowels.
+"""Computes the pod-template-hash of a Pod template: an FNV-1a hash, encoded in upstream's alphabet without vowels.
 
-The hash function, the collision count's bytes and the encoding are upstream's; the canonical form is not (ours is sorted JSON, upstream's
-is Go's dump of the structure), so equal templates have equal hashes, but other ones than on a real cluster.
+The hash function, the bytes of the collision count and the encoding are upstream's. The input is not: kubesim hashes sorted JSON, while
+upstream hashes a dump of the Go struct. Equal templates therefore have equal hashes, but the values differ from a real cluster's.
 
 Upstream: pkg/controller/controller_utils.go (ComputeHash), pkg/util/hash, apimachinery/pkg/util/rand (SafeEncodeString).
 """
@@ -16,7 +16,7 @@ SAFE_BYTES = bytes(ord(SAFE_ALPHABET[code % len(SAFE_ALPHABET)]) for code in ran
 
 
 def template_hash(template: Object, collision_count: int | None = None) -> str:
-    """The hash of a Pod template, 8 to 10 letters; another one for every ``collision_count``. O(size of the template)."""
+    """Return the hash of a Pod template, at most 10 characters. ``collision_count`` changes the hash. O(size of the template)."""
     data = orjson.dumps(template, option=orjson.OPT_SORT_KEYS)
     if collision_count is not None:
         data += collision_count.to_bytes(8, "little")

@@ -13,7 +13,7 @@ from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Re
 
 ANNOTATION = "node.alpha.kubernetes.io/ttl"
 # (minimum nodes, maximum nodes, TTL in seconds)
-STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 1 << 62, 300))
+SIZE_RANGES = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 1 << 62, 300))
 
 
 class TtlController(ControllerBase):
@@ -25,20 +25,20 @@ class TtlController(ControllerBase):
     watches: Mapping[str, Mapper] = {"nodes": own_key}
 
     def __init__(self) -> None:
-        self._step = 0
+        self._range_index = 0  # the index of the current range in SIZE_RANGES
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Set the node's TTL annotation for the current cluster size."""
         node = view.get("nodes", key)
-        count = len(view.list("nodes"))
-        while count < STEPS[self._step][0]:
-            self._step -= 1
-        while count > STEPS[self._step][1]:
-            self._step += 1
-        wanted = str(STEPS[self._step][2])
-        if node is None or (node["metadata"].get("annotations") or {}).get(ANNOTATION) == wanted:
+        node_count = len(view.list("nodes"))
+        while node_count < SIZE_RANGES[self._range_index][0]:
+            self._range_index -= 1
+        while node_count > SIZE_RANGES[self._range_index][1]:
+            self._range_index += 1
+        ttl = str(SIZE_RANGES[self._range_index][2])
+        if node is None or (node["metadata"].get("annotations") or {}).get(ANNOTATION) == ttl:
             return DONE
-        body = {"metadata": {"annotations": {ANNOTATION: wanted}}}
+        body = {"metadata": {"annotations": {ANNOTATION: ttl}}}
         return Result([Burst([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
 
 

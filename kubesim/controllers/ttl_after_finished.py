@@ -1,6 +1,6 @@
 """The TTL-after-finished controller: deletes a finished Job and its Pods after ``ttlSecondsAfterFinished``.
 
-A live GET confirms the expiry first. The wait is a background timer, so it does not keep the cluster from being idle.
+An uncached GET confirms the expiry first. The wait is a background timer: the simulated cluster counts as idle even while it is pending.
 
 Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go.
 """
@@ -16,8 +16,8 @@ from kubesim.types import Object
 RESOURCE = "jobs.batch"
 
 
-def left_ns(job: Object, now_ns: int) -> int | None:
-    """The ns until a Job is to be deleted; None if it is not."""
+def time_left_ns(job: Object, now_ns: int) -> int | None:
+    """Return the ns until a Job expires, or None if it has no TTL, is unfinished or is terminating already."""
     seconds = job["spec"].get("ttlSecondsAfterFinished")
     if seconds is None or job["metadata"].get("deletionTimestamp"):
         return None
@@ -29,7 +29,10 @@ def left_ns(job: Object, now_ns: int) -> int | None:
 
 def job_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue a Job that has or had ``ttlSecondsAfterFinished``."""
-    return next(((key_of(job),) for job in (new, old) if job is not None and "ttlSecondsAfterFinished" in job["spec"]), ())
+    for job in (new, old):
+        if job is not None and "ttlSecondsAfterFinished" in job["spec"]:
+            return (key_of(job),)
+    return ()
 
 
 class TtlAfterFinishedController(ControllerBase):
@@ -41,25 +44,25 @@ class TtlAfterFinishedController(ControllerBase):
     watches: Mapping[str, Mapper] = {RESOURCE: job_to_keys}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Delete the Job if its time is over, else wait."""
+        """Delete the Job if it has expired, or else requeue it for its expiry time."""
         job = view.get(RESOURCE, key)
-        wait_ns = left_ns(job, now_ns) if job is not None else None
+        wait_ns = time_left_ns(job, now_ns) if job is not None else None
         if job is None or wait_ns is None:
             return DONE
         if wait_ns:
             return Result([Again(wait_ns, is_standing=True)])
         namespace, name, uid = job["metadata"]["namespace"], job["metadata"]["name"], job["metadata"]["uid"]
 
-        def expired(live: Object) -> Sequence[Intent]:
+        def delete_if_expired(live: Object) -> Sequence[Intent]:
             if live["metadata"]["uid"] != uid:
                 return ()
-            wait_ns = left_ns(live, now_ns)
+            wait_ns = time_left_ns(live, now_ns)
             if wait_ns:
                 return [Again(wait_ns, is_standing=True)]
             preconditions = {"uid": uid}
             return [delete(RESOURCE, namespace, name, propagationPolicy="Foreground", preconditions=preconditions)] if wait_ns == 0 else ()
 
-        return Result([Burst([get(RESOURCE, namespace, name)], on_success=expired, expected=("NotFound",))])
+        return Result([Burst([get(RESOURCE, namespace, name)], on_success=delete_if_expired, expected=("NotFound",))])
 
 
 CONTROLLER = TtlAfterFinishedController

@@ -1,7 +1,7 @@
 """The controllers' read-only view of the cluster: shared informer caches, their indexes, and derived views.
 
-A derived view, such as ``OwnedPods``, is an index with aggregates. It is built once per manager, updated incrementally from informer
-events, and can be rebuilt from the caches at any time.
+A derived view, such as ``OwnedPods``, is an index with aggregates. It is built once per controller manager, updated incrementally from
+informer events, and can be rebuilt from the caches at any time.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -13,12 +13,13 @@ from kubesim.api.selectors import Selector
 from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, looks_at
 from kubesim.types import Object
 
-# Flags that a derived view sets on an informer event to trigger the mappers declared with ``told_by``.
-PODS_BY_NODE, OWNER_GRAPH, SERVICE_ENDPOINTS, BUDGET_MEMBERS, DAEMON_NODES = (FIRST_SIGNAL << place for place in range(5))
-# One flag per kind of Pod owner, so that a Pod event triggers only its own controller's mapper.
+# Bit flags that a derived view sets on the informer event being delivered. A controller's event handler that is decorated with
+# ``told_by(flag)`` runs only for the events that have this flag.
+PODS_BY_NODE, OWNER_GRAPH, SERVICE_ENDPOINTS, BUDGET_MEMBERS, DAEMON_NODES = (FIRST_SIGNAL << shift for shift in range(5))
+# One flag per kind of Pod owner, so that a Pod event triggers only the handler of the controller that owns the Pod.
 OWNED_PODS = {
-    kind: FIRST_SIGNAL << place
-    for place, kind in enumerate(("DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"), start=5)
+    kind: FIRST_SIGNAL << shift
+    for shift, kind in enumerate(("DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"), start=5)
 }
 
 Derived = TypeVar("Derived")
@@ -30,13 +31,13 @@ def _namespace_of(obj: Object) -> tuple[str]:
 
 
 @looks_at("metadata.labels")
-def _places_of(obj: Object) -> list[str]:
+def _label_index_values(obj: Object) -> list[str]:
     """Index function: the object's namespace, and "<namespace> <key>=<value>" for each label."""
     namespace = obj["metadata"].get("namespace", "")
     return [namespace, *[f"{namespace} {key}={value}" for key, value in labels_of(obj).items()]]
 
 
-class _Asked(dict[str, Informer]):
+class _LazyInformers(dict[str, Informer]):
     """Informers by resource, created on first access."""
 
     def __init__(self, informer: Callable[[str], Informer]) -> None:
@@ -48,23 +49,28 @@ class _Asked(dict[str, Informer]):
 
 
 class Caches:
-    """The caches of one component. ``informer`` gives the shared informer of a resource; ``when_needed`` is its factory's."""
+    """The informer caches of one component, with the read methods of ``contract.View``.
+
+    ``informer(resource)`` returns the shared informer of a resource. ``when_needed(resources, set_up)`` calls ``set_up`` with the informer
+    of
+    each resource, at once or when that informer is created.
+    """
 
     __slots__ = ("_derived", "_informers", "cached", "informer", "when_needed")
 
     def __init__(self, informer: Callable[[str], Informer], when_needed: Callable[[Iterable[str], SetUp], None] | None = None) -> None:
         self.informer = informer
-        self.when_needed = when_needed or self._now
+        self.when_needed = when_needed or self._set_up_now
         self._derived: dict[Callable[..., Any], Any] = {}
-        self._informers = _Asked(informer)
-        self.cached = self._informers.__getitem__  # as ``informer``, for hot paths
+        self._informers = _LazyInformers(informer)
+        self.cached = self._informers.__getitem__  # a memoized ``informer``, for hot paths
 
-    def _now(self, resources: Iterable[str], set_up: SetUp) -> None:
+    def _set_up_now(self, resources: Iterable[str], set_up: SetUp) -> None:
         for resource in resources:
             set_up(self.informer(resource))
 
     def get(self, resource: str, key: str) -> Object | None:
-        """The object at ``namespace/name`` (or ``name``), or None. O(1)."""
+        """Return the object with the key ``namespace/name`` (or ``name``), or None. O(1)."""
         return self._informers[resource].objects.get(key)
 
     def list(self, resource: str, namespace: str = "") -> Collection[Object]:
@@ -76,23 +82,23 @@ class Caches:
         return informer.indexed("namespace", namespace).values()
 
     def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
-        """The objects of a namespace whose labels match, by key. O(objects with the rarest of the labels that it demands)."""
+        """Return a namespace's objects that match the selector, by key. O(objects that have the selector's rarest required label)."""
         informer = self._informers[resource]
-        informer.add_index("labels", _places_of)
-        places = [f"{namespace} {key}={value}" for key, value in selector.pairs]
-        rarest = min(places, key=partial(informer.indexed_count, "labels"), default=namespace)
+        informer.add_index("labels", _label_index_values)
+        index_values = [f"{namespace} {key}={value}" for key, value in selector.pairs]
+        rarest = min(index_values, key=partial(informer.indexed_count, "labels"), default=namespace)
         return {key: obj for key, obj in informer.indexed("labels", rarest).items() if selector.matches(labels_of(obj))}
 
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
-        """The objects whose index function gave ``value``, by key, in the order they were first seen. O(result)."""
+        """Return the objects that the named index files under ``value``, by key, in the order they were first seen. O(result)."""
         return self._informers[resource].indexed(index, value)
 
     def derived(self, build: Callable[["Caches"], Derived]) -> Derived:
-        """The one derived view that ``build`` makes of these caches; built when first asked for. O(1) afterwards."""
-        known = self._derived.get(build)
-        if known is None:
-            known = self._derived[build] = build(self)
-        return known
+        """Return the derived view ``build(self)``, which is built on the first call and cached. O(1) afterwards."""
+        instance = self._derived.get(build)
+        if instance is None:
+            instance = self._derived[build] = build(self)
+        return instance
 
     def built(self, build: Callable[["Caches"], Derived]) -> Derived | None:
         """Return the derived view of ``build`` if it has been built, else None. O(1)."""

@@ -17,20 +17,20 @@ CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 
 
 @only_for("volumes")
-def gone_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def deleted_pod_to_claims(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the PVCs of a deleted Pod."""
     return claims_of_pod(old) if new is None and old is not None else ()
 
 
 def with_finalizer(obj: Object, finalizer: str, present: bool) -> Object | None:
-    """The object with or without a finalizer, None if nothing changes."""
+    """Return a copy of the object with the finalizer added (if ``present``) or removed. Return None if that changes nothing."""
     finalizers = obj["metadata"].get("finalizers") or []
     if (finalizer in finalizers) == present:
         return None
-    left = [*finalizers, finalizer] if present else [each for each in finalizers if each != finalizer]
+    new_finalizers = [*finalizers, finalizer] if present else [each for each in finalizers if each != finalizer]
     metadata = {key: value for key, value in obj["metadata"].items() if key != "finalizers"}
-    if left:
-        metadata["finalizers"] = left
+    if new_finalizers:
+        metadata["finalizers"] = new_finalizers
     return {**obj, "metadata": metadata}
 
 
@@ -40,7 +40,7 @@ class ClaimProtectionController(ControllerBase):
     name = "persistentvolumeclaim-protection-controller"
     resource = CLAIMS
     dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLAIMS: own_key, "pods": gone_pod_to_claims}
+    watches: Mapping[str, Mapper] = {CLAIMS: own_key, "pods": deleted_pod_to_claims}
     only_deleted = frozenset(("pods",))
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}
 
@@ -49,11 +49,11 @@ class ClaimProtectionController(ControllerBase):
         claim = view.get(CLAIMS, key)
         if claim is None:
             return DONE
-        dying = bool(claim["metadata"].get("deletionTimestamp"))
-        if dying and any(pod["spec"].get("nodeName") for pod in view.indexed("pods", "claim", key).values()):
+        terminating = bool(claim["metadata"].get("deletionTimestamp"))
+        if terminating and any(pod["spec"].get("nodeName") for pod in view.indexed("pods", "claim", key).values()):
             return DONE
-        fresh = with_finalizer(claim, CLAIM_FINALIZER, not dying)
-        return DONE if fresh is None else Result([update(CLAIMS, fresh)])
+        updated = with_finalizer(claim, CLAIM_FINALIZER, not terminating)
+        return DONE if updated is None else Result([update(CLAIMS, updated)])
 
 
 CONTROLLER = ClaimProtectionController

@@ -25,7 +25,7 @@ from kubesim.types import Object
 
 SNAPSHOT, CONTENT = "snapshot ", "content "
 DEFAULT_CLASS = "snapshot.storage.kubernetes.io/is-default-class"
-FINALIZERS = [f"snapshot.storage.kubernetes.io/volumesnapshot-{what}-protection" for what in ("as-source", "bound")]
+FINALIZERS = [f"snapshot.storage.kubernetes.io/volumesnapshot-{purpose}-protection" for purpose in ("as-source", "bound")]
 
 
 def snapshot_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -34,7 +34,7 @@ def snapshot_to_keys(view: View, old: Object | None, new: Object | None) -> Iter
 
 
 def content_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The content, and the snapshot that it belongs to."""
+    """Enqueue a VolumeSnapshotContent and the snapshot that it belongs to."""
     content = new if new is not None else old
     assert content is not None
     reference = content["spec"]["volumeSnapshotRef"]
@@ -44,7 +44,7 @@ def content_to_keys(view: View, old: Object | None, new: Object | None) -> Itera
 
 @looks_at("status.phase")
 def claim_to_snapshots(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The snapshots that wait for a claim to be bound."""
+    """Enqueue the unbound snapshots of a PVC when that PVC becomes bound."""
     if new is None or (new.get("status") or {}).get("phase") != "Bound" or SNAPSHOTS not in view.derived(Discovery).custom:
         return ()
     namespace, name = new["metadata"]["namespace"], new["metadata"]["name"]
@@ -53,7 +53,7 @@ def claim_to_snapshots(view: View, old: Object | None, new: Object | None) -> It
 
 
 def class_to_snapshots(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The snapshots that may have waited for a class."""
+    """Enqueue all unbound snapshots when a VolumeSnapshotClass is added or changed, since they may be waiting for it."""
     if new is None or SNAPSHOTS not in view.derived(Discovery).custom:
         return ()
     return [
@@ -78,7 +78,7 @@ class SnapshotController(ControllerBase):
     def __init__(self) -> None:
         self._operations = Operations()
 
-    def custom(self, resource: str) -> Mapper | None:
+    def custom_resource_mapper(self, resource: str) -> Mapper | None:
         """Watch the three snapshot resources once their CRDs are established."""
         return {SNAPSHOTS: snapshot_to_keys, CONTENTS: content_to_keys, CLASSES: class_to_snapshots}.get(resource)
 
@@ -88,30 +88,30 @@ class SnapshotController(ControllerBase):
             return DONE  # wait until all three CRDs are established
         if key.startswith(CONTENT):
             content = view.get(CONTENTS, key.removeprefix(CONTENT))
-            return DONE if content is None else self._copy(key, content, view, now_ns)
+            return DONE if content is None else self._take_snapshot(key, content, view, now_ns)
         snapshot = view.get(SNAPSHOTS, key.removeprefix(SNAPSHOT))
         if snapshot is None:
             return DONE
         name = snapshot["spec"]["source"].get("volumeSnapshotContentName") or f"snapcontent-{snapshot['metadata']['uid']}"
         content = view.get(CONTENTS, name)
         if snapshot["metadata"].get("deletionTimestamp"):
-            return Result(_let_go(snapshot, content))
+            return Result(_finalize(snapshot, content))
         if not {*FINALIZERS} <= {*(snapshot["metadata"].get("finalizers") or ())}:
             metadata = {**snapshot["metadata"], "finalizers": [*(snapshot["metadata"].get("finalizers") or ()), *FINALIZERS]}
             return Result([update(SNAPSHOTS, {**snapshot, "metadata": metadata})])
         if content is not None:
-            return Result(_report(snapshot, content, now_ns))
-        return Result(_begin(snapshot, name, view, now_ns))
+            return Result(_sync_snapshot_status(snapshot, content, now_ns))
+        return Result(_create_content(snapshot, name, view, now_ns))
 
-    def _copy(self, key: str, content: Object, view: View, now_ns: int) -> Result:
+    def _take_snapshot(self, key: str, content: Object, view: View, now_ns: int) -> Result:
         """Act as the driver's sidecar: take the snapshot, or report the injected error."""
         status = content.get("status") or {}
         if status.get("readyToUse") or content["metadata"].get("deletionTimestamp"):
             return DONE
         driver = storage_driver(view.get(DRIVERS, content["spec"]["driver"]))
         if "snapshot" in driver.errors:
-            why = f"rpc error: code = Internal desc = {driver.errors['snapshot']}"
-            message = f"Failed to check and update snapshot content: failed to take snapshot of the volume: {why}"
+            cause = f"rpc error: code = Internal desc = {driver.errors['snapshot']}"
+            message = f"Failed to check and update snapshot content: failed to take snapshot of the volume: {cause}"
             if (status.get("error") or {}).get("message") == message:
                 return DONE
             error = {"error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
@@ -122,8 +122,8 @@ class SnapshotController(ControllerBase):
         source = content["spec"]["source"]
         handle = source.get("snapshotHandle") or f"snapshot-{content['metadata']['uid']}"
         size = _size_of(source.get("volumeHandle", ""), view)
-        done = {"creationTime": now_ns, "readyToUse": True, "restoreSize": size, "snapshotHandle": handle}
-        return Result([update(CONTENTS, {**content, "status": done}, "status")])
+        ready_status = {"creationTime": now_ns, "readyToUse": True, "restoreSize": size, "snapshotHandle": handle}
+        return Result([update(CONTENTS, {**content, "status": ready_status}, "status")])
 
 
 def _size_of(handle: str, view: View) -> int:
@@ -133,44 +133,44 @@ def _size_of(handle: str, view: View) -> int:
 
 
 def _class_of(snapshot: Object, driver: str, view: View) -> Object | str:
-    """The class that a snapshot names, or the driver's default one; else why there is none."""
+    """Return the VolumeSnapshotClass that a snapshot names, or the driver's default class. On failure, return an error message."""
     name = snapshot["spec"].get("volumeSnapshotClassName")
     if name:
-        found = view.get(CLASSES, name)
-        if found is None:
+        named_class = view.get(CLASSES, name)
+        if named_class is None:
             return f'failed to retrieve snapshot class {name} from the informer: "volumesnapshotclass.{GROUP} \\"{name}\\" not found"'
-        return found if found["driver"] == driver else f"the driver of snapshot class {name} is not {driver}, which has the volume"
+        return (
+            named_class if named_class["driver"] == driver else f"the driver of snapshot class {name} is not {driver}, which has the volume"
+        )
     defaults = [each for each in view.list(CLASSES) if annotations_of(each).get(DEFAULT_CLASS) == "true" and each["driver"] == driver]
-    return (
-        defaults[0]
-        if len(defaults) == 1
-        else "cannot find default snapshot class"
-        if not defaults
-        else "more than one default snapshot class"
-    )
+    if not defaults:
+        return "cannot find default snapshot class"
+    return defaults[0] if len(defaults) == 1 else "more than one default snapshot class"
 
 
-def _begin(snapshot: Object, name: str, view: View, now_ns: int) -> Sequence[Intent]:
-    """Make the content of a snapshot of a claim."""
+def _create_content(snapshot: Object, name: str, view: View, now_ns: int) -> Sequence[Intent]:
+    """Create the VolumeSnapshotContent ``name`` for a snapshot of a PVC, or report why that is not possible."""
     metadata, source = snapshot["metadata"], snapshot["spec"]["source"]
     if "volumeSnapshotContentName" in source:
-        return _failed(snapshot, "SnapshotContentMissing", "VolumeSnapshotContent is missing", now_ns)
+        return _report_error(snapshot, "SnapshotContentMissing", "VolumeSnapshotContent is missing", now_ns)
     claim = view.get(CLAIMS, f"{metadata['namespace']}/{source['persistentVolumeClaimName']}")
     volume = None if claim is None else view.get(VOLUMES, claim["spec"].get("volumeName") or "")
-    bound = None if volume is None else csi_volume(volume["spec"])
-    if bound is None:
-        why = f"the PVC {source['persistentVolumeClaimName']} is not bound to a volume of a CSI driver"
-        return _failed(snapshot, "SnapshotContentCreationFailed", f"Failed to create snapshot content with error {why}", now_ns)
-    chosen = _class_of(snapshot, bound.driver, view)
-    if isinstance(chosen, str):
-        return _failed(snapshot, "SetDefaultSnapshotClassFailed", f"Failed to set default snapshot class with error {chosen}", now_ns)
+    csi_source = None if volume is None else csi_volume(volume["spec"])
+    if csi_source is None:
+        cause = f"the PVC {source['persistentVolumeClaimName']} is not bound to a volume of a CSI driver"
+        return _report_error(snapshot, "SnapshotContentCreationFailed", f"Failed to create snapshot content with error {cause}", now_ns)
+    snapshot_class = _class_of(snapshot, csi_source.driver, view)
+    if isinstance(snapshot_class, str):
+        return _report_error(
+            snapshot, "SetDefaultSnapshotClassFailed", f"Failed to set default snapshot class with error {snapshot_class}", now_ns
+        )
     reference = {"apiVersion": f"{GROUP}/v1", "kind": "VolumeSnapshot", "name": metadata["name"], "namespace": metadata["namespace"]}
     reference |= {"resourceVersion": metadata["resourceVersion"], "uid": metadata["uid"]}
     spec = {
-        "deletionPolicy": chosen["deletionPolicy"],
-        "driver": bound.driver,
-        "source": {"volumeHandle": bound.handle},
-        "volumeSnapshotClassName": chosen["metadata"]["name"],
+        "deletionPolicy": snapshot_class["deletionPolicy"],
+        "driver": csi_source.driver,
+        "source": {"volumeHandle": csi_source.handle},
+        "volumeSnapshotClassName": snapshot_class["metadata"]["name"],
         "volumeSnapshotRef": reference,
     }
     content = {"apiVersion": f"{GROUP}/v1", "kind": "VolumeSnapshotContent", "metadata": {"name": name}, "spec": spec}
@@ -178,41 +178,41 @@ def _begin(snapshot: Object, name: str, view: View, now_ns: int) -> Sequence[Int
     return [Burst([create(CONTENTS, "", content)], expected=("AlreadyExists",)), EventIntent(snapshot, "Normal", "CreatingSnapshot", text)]
 
 
-def _failed(snapshot: Object, reason: str, message: str, now_ns: int) -> list[Intent]:
+def _report_error(snapshot: Object, reason: str, message: str, now_ns: int) -> list[Intent]:
     """Record a snapshot error in the status and an Event, unless the status already has it."""
     status = snapshot.get("status") or {}
     if (status.get("error") or {}).get("message") == message:
         return []
-    said = {**status, "error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
-    return [update(SNAPSHOTS, {**snapshot, "status": said}, "status"), EventIntent(snapshot, "Warning", reason, message)]
+    error_status = {**status, "error": {"message": message, "time": format_time(now_ns)}, "readyToUse": False}
+    return [update(SNAPSHOTS, {**snapshot, "status": error_status}, "status"), EventIntent(snapshot, "Warning", reason, message)]
 
 
-def _report(snapshot: Object, content: Object, now_ns: int) -> Sequence[Intent]:
+def _sync_snapshot_status(snapshot: Object, content: Object, now_ns: int) -> Sequence[Intent]:
     """Copy the content's status to the snapshot."""
-    known, status = snapshot.get("status") or {}, content.get("status") or {}
-    if status.get("error"):
-        return _failed(snapshot, "SnapshotContentCheckandUpdateFailed", status["error"]["message"], now_ns)
-    wanted = {"boundVolumeSnapshotContentName": content["metadata"]["name"], "readyToUse": bool(status.get("readyToUse"))}
-    if "creationTime" in status:
-        wanted |= {
-            "creationTime": format_time(status["creationTime"]),
-            "restoreSize": quantity.canonical(f"{status['restoreSize'] // 1024}Ki"),
+    old_status, content_status = snapshot.get("status") or {}, content.get("status") or {}
+    if content_status.get("error"):
+        return _report_error(snapshot, "SnapshotContentCheckandUpdateFailed", content_status["error"]["message"], now_ns)
+    new_status = {"boundVolumeSnapshotContentName": content["metadata"]["name"], "readyToUse": bool(content_status.get("readyToUse"))}
+    if "creationTime" in content_status:
+        new_status |= {
+            "creationTime": format_time(content_status["creationTime"]),
+            "restoreSize": quantity.canonical(f"{content_status['restoreSize'] // 1024}Ki"),
         }
-    if wanted == known:
+    if new_status == old_status:
         return ()
-    intents: list[Intent] = [update(SNAPSHOTS, {**snapshot, "status": wanted}, "status")]
-    if wanted["readyToUse"]:
+    intents: list[Intent] = [update(SNAPSHOTS, {**snapshot, "status": new_status}, "status")]
+    if new_status["readyToUse"]:
         name = key_of(snapshot)
         intents.append(EventIntent(snapshot, "Normal", "SnapshotCreated", f"Snapshot {name} was successfully created by the CSI driver."))
         intents.append(EventIntent(snapshot, "Normal", "SnapshotReady", f"Snapshot {name} is ready to use."))
     return intents
 
 
-def _let_go(snapshot: Object, content: Object | None) -> Sequence[Intent]:
+def _finalize(snapshot: Object, content: Object | None) -> Sequence[Intent]:
     """Finalize a terminating snapshot. With deletionPolicy Delete, delete its content first."""
     finalizers = [each for each in snapshot["metadata"].get("finalizers") or () if each not in FINALIZERS]
-    is_own = content is not None and content["spec"]["volumeSnapshotRef"].get("uid") == snapshot["metadata"]["uid"]
-    if content is not None and is_own and content["spec"]["deletionPolicy"] == "Delete":
+    is_bound_to_snapshot = content is not None and content["spec"]["volumeSnapshotRef"].get("uid") == snapshot["metadata"]["uid"]
+    if content is not None and is_bound_to_snapshot and content["spec"]["deletionPolicy"] == "Delete":
         return () if content["metadata"].get("deletionTimestamp") else [delete(CONTENTS, "", content["metadata"]["name"])]
     if finalizers == (snapshot["metadata"].get("finalizers") or []):
         return ()

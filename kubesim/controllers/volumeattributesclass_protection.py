@@ -1,4 +1,4 @@
-"""A finalizer keeps a VolumeAttributesClass from being deleted while a PVC or PV refers to it.
+"""The VolumeAttributesClass protection controller: a finalizer keeps a class from being deleted while a PVC or PV refers to it.
 
 Upstream: pkg/controller/volume/vacprotection.
 """
@@ -21,12 +21,12 @@ def classes_of(obj: Object) -> tuple[str, ...]:
     """Index function: the attributes classes of a claim or volume."""
     status = obj.get("status") or {}
     target = (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName")
-    found = (obj["spec"].get("volumeAttributesClassName"), status.get("currentVolumeAttributesClassName"), target)
-    return tuple(dict.fromkeys(name for name in found if name))
+    names = (obj["spec"].get("volumeAttributesClassName"), status.get("currentVolumeAttributesClassName"), target)
+    return tuple(dict.fromkeys(name for name in names if name))
 
 
 @looks_at("spec", "status")
-def user_to_classes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+def claim_or_volume_to_classes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """Enqueue the classes that a PVC or PV referred to before it changed."""
     return classes_of(old) if old is not None else ()
 
@@ -37,19 +37,19 @@ class AttributesClassProtection(ControllerBase):
     name = "volumeattributesclass-protection-controller"
     resource = CLASSES
     dormant_without = (resource,)
-    watches: Mapping[str, Mapper] = {CLASSES: own_key, CLAIMS: user_to_classes, VOLUMES: user_to_classes}
+    watches: Mapping[str, Mapper] = {CLASSES: own_key, CLAIMS: claim_or_volume_to_classes, VOLUMES: claim_or_volume_to_classes}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Add the finalizer, or remove it from a terminating class that is unused."""
-        known = view.get(CLASSES, key)
-        if known is None:
+        attributes_class = view.get(CLASSES, key)
+        if attributes_class is None:
             return DONE
-        dying = bool(known["metadata"].get("deletionTimestamp"))
-        if dying and any(view.indexed(resource, "attributes", key) for resource in (CLAIMS, VOLUMES)):
+        terminating = bool(attributes_class["metadata"].get("deletionTimestamp"))
+        if terminating and any(view.indexed(resource, "attributes", key) for resource in (CLAIMS, VOLUMES)):
             return DONE
-        fresh = with_finalizer(known, FINALIZER, not dying)
-        return DONE if fresh is None else Result([update(CLASSES, fresh)])
+        updated = with_finalizer(attributes_class, FINALIZER, not terminating)
+        return DONE if updated is None else Result([update(CLASSES, updated)])
 
 
 CONTROLLER = AttributesClassProtection

@@ -1,6 +1,7 @@
-"""Runs one controller: its event handlers, work queue, expectations and Event recorder.
+"""Runs one controller: registers its informer event handlers, and reconciles the keys in its work queue.
 
-A key is not reconciled until the caches show the writes of its last reconcile (``client/expectations.py``).
+The controller manager creates one ``Worker`` per controller. A key is not reconciled until the caches show the writes of its last
+reconcile; these pending writes are the key's *expectations* (``client/expectations.py``).
 
 Upstream: processNextWorkItem of each controller.
 """
@@ -45,8 +46,9 @@ class _Lazy(Generic[T]):
         self._name = name
 
     def __get__(self, worker: Worker, owner: type) -> T:
-        setattr(worker, self._name, part := self._make(worker))
-        return part
+        value = self._make(worker)
+        setattr(worker, self._name, value)  # the instance attribute hides this descriptor from now on
+        return value
 
 
 class Worker:
@@ -60,37 +62,41 @@ class Worker:
         self.user: str = controller.name
         self._watched: set[str] = set()  # the watched resources; never iterated, so the order does not matter
         self.reads_own_writes: bool = manager.reads_own_writes
-        self.reserved: set[str] = set()  # keys that hold a token of the rate limiter for their next status update
+        self.keys_with_token: set[str] = set()  # keys with a rate-limiter token reserved for their next status update
         self.reconcile_count = 0
-        self._gathered: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``gather``
-        self._going = self._is_connected = False
+        self._batch_timers: dict[str, int] = {}  # key -> the timer that will enqueue it; see ``gather``
+        self._is_running = False
+        self._is_connected = False  # whether the event handlers are registered
 
     wakeup: _Lazy[Wakeup] = _Lazy(lambda self: Wakeup(self.kernel, self.process))
     queue: _Lazy[WorkQueue] = _Lazy(lambda self: WorkQueue(self.kernel, self.wakeup.set))
     recorder: _Lazy[EventRecorder] = _Lazy(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
     expectations: _Lazy[Expectations] = _Lazy(lambda self: Expectations(self._watched_informer, patient=self.reads_own_writes))
-    ration: _Lazy[Ration] = _Lazy(lambda self: self.manager.new_ration())  # the rate limiter
+    ration: _Lazy[Ration] = _Lazy(lambda self: self.manager.new_ration())
 
     def _watched_informer(self, resource: str) -> Informer | None:
         return self.manager.caches.cached(resource) if resource in self._watched else None
 
-    def wire(self) -> None:
-        """Connect the controller to its caches. If it lists resources in ``dormant_without``, wait until one of them has an object."""
+    def register_handlers(self) -> None:
+        """Register the controller's indexes and event handlers.
+
+        If it lists resources in ``dormant_without``, the handlers are added only when one of those resources has an object.
+        """
         if self.controller.indexes:  # other controllers may read them too
-            self.manager.caches.when_needed(self.controller.indexes, self._index)
+            self.manager.caches.when_needed(self.controller.indexes, self._add_indexes)
         resources: tuple[str, ...] = getattr(self.controller, "dormant_without", ())
         if not resources or not self.manager.informers.can_defer:
             self._connect()
             return
         if Discovery in self.controller.derives:
             self.manager.caches.derived(Discovery)
-        self.manager.caches.when_needed(resources, self._wake_with)
+        self.manager.caches.when_needed(resources, self._add_activation_handler)
 
-    def _wake_with(self, informer: Informer) -> None:
-        informer.add_keyed_handler(self._wake)
+    def _add_activation_handler(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._on_first_object)
 
     @told_by(ADDED)
-    def _wake(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _on_first_object(self, key: str, old: Object | None, new: Object | None) -> None:
         self._connect()
 
     def _connect(self) -> None:
@@ -105,77 +111,80 @@ class Worker:
         if controller.late_watches:
             self.watch(controller.late_watches, self.gather)
         if controller.resource in self._watched:
-            caches.when_needed((controller.resource,), self._forget_with)
+            caches.when_needed((controller.resource,), self._add_deletion_handler)
 
-    def _index(self, informer: Informer) -> None:
+    def _add_indexes(self, informer: Informer) -> None:
         for name, function in self.controller.indexes[informer.resource].items():
             informer.add_index(name, function)
 
     def watch(self, mappers: Mapping[str, Mapper], add: AddKey) -> None:
         """Add handlers that map each resource's changes to keys, and pass those to ``add``."""
         self._watched.update(mappers)
-        self.manager.caches.when_needed(mappers, partial(self._listen, mappers, add))
+        self.manager.caches.when_needed(mappers, partial(self._add_mapper_handler, mappers, add))
         self.manager.note_watched(mappers)
 
-    def _listen(self, mappers: Mapping[str, Mapper], add: AddKey, informer: Informer) -> None:
+    def _add_mapper_handler(self, mappers: Mapping[str, Mapper], add: AddKey, informer: Informer) -> None:
+        """Register the mapper of the informer's resource, together with its declared filters on the events that it receives."""
         caches, mapper = self.manager.caches, mappers[informer.resource]
-        condition: str | None = getattr(mapper, "only_while_any", None)
-        declared: object = mapper
+        required_resource: str | None = getattr(mapper, "only_while_any", None)  # the mapper is skipped while this resource has no objects
+        event_filter: object = mapper  # the object whose attributes, set by the informer's decorators, filter the events
         if informer.resource in self.controller.only_deleted:
-            declared = SimpleNamespace(told_by=GONE, only_for=getattr(mapper, "only_for", None))
-        while_any = None if condition is None else caches.informer(condition).objects
-        informer.add_handler(KeyHandler(mapper, caches, add), while_any, declared)
+            event_filter = SimpleNamespace(told_by=GONE, only_for=getattr(mapper, "only_for", None))
+        while_any = None if required_resource is None else caches.informer(required_resource).objects
+        informer.add_handler(KeyHandler(mapper, caches, add), while_any, event_filter)
 
-    def _forget_with(self, informer: Informer) -> None:
-        informer.add_keyed_handler(self._forget)
+    def _add_deletion_handler(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._forget_expectations)
 
     @told_by(GONE)
-    def _forget(self, key: str, old: Object | None, new: Object | None) -> None:
+    def _forget_expectations(self, key: str, old: Object | None, new: Object | None) -> None:
         """Drop the expectations of a deleted object of the controller's own resource."""
         self.expectations.forget(key)
 
-    def go(self) -> None:
-        """Begin to reconcile; the caches have synced."""
-        self._going = True
+    def start(self) -> None:
+        """Start reconciling. The manager calls this once the caches have synced."""
+        self._is_running = True
         if self._is_connected and len(self.queue):
             self.wakeup.set()
 
     def keep_only(self, keys: Container[str]) -> None:
         """Drop every queued or delayed key that is not in ``keys``. Used when a snapshot is restored."""
-        for key in [key for key in self._gathered if key not in keys]:
-            self.kernel.cancel(self._gathered.pop(key))
+        for key in [key for key in self._batch_timers if key not in keys]:
+            self.kernel.cancel(self._batch_timers.pop(key))
         for _ in range(len(self.queue)):
-            self.queue.done(key := self.queue.get())
+            key = self.queue.get()
+            self.queue.done(key)
             if key in keys:
                 self.queue.add(key)
 
     def stop(self) -> None:
         """Stop reconciling and close the queue."""
-        self._going = False
+        self._is_running = False
         self.wakeup.cancel()
         self.queue.close()
 
     def process(self) -> None:
         """Reconcile the keys that are ready now."""
-        if not self._going:
+        if not self._is_running:
             return
         queue = self.queue
         for _ in range(len(queue)):
-            self._work(queue.get())
+            self._process_key(queue.get())
         if len(queue):
             self.wakeup.set()
 
     def gather(self, key: str) -> None:
-        """Enqueue a key after the controller's batching delay (``late_ns``), so that all changes in that time cause one reconcile."""
+        """Enqueue a key after the controller's ``late_ns``, so that all changes in that time cause one reconcile."""
         # Use a separate timer: a finishing reconcile overwrites the queue's delay for its key, which would lose a change made meanwhile.
-        if key not in self._gathered:
-            self._gathered[key] = self.kernel.after(self.controller.late_ns, self._gathered_up, key)
+        if key not in self._batch_timers:
+            self._batch_timers[key] = self.kernel.after(self.controller.late_ns, self._on_batch_timer, key)
 
-    def _gathered_up(self, key: str) -> None:
-        del self._gathered[key]
+    def _on_batch_timer(self, key: str) -> None:
+        del self._batch_timers[key]
         self.queue.add(key)
 
-    def _work(self, key: str) -> None:
+    def _process_key(self, key: str) -> None:
+        """Reconcile one key and execute the resulting actions, unless the key must wait for a cache to show its last writes."""
         now_ns = self.kernel.now_ns
         resource = self.expectations.waits_for(key, now_ns)
         if resource is not None:
@@ -186,10 +195,10 @@ class Worker:
         for observe in self.manager.observers:
             observe(now_ns, self.user, self.controller.resource, key)
         result = self.controller.reconcile(key, self.manager.caches, now_ns)
-        has_turn = key in self.reserved
-        self.reserved.discard(key)
+        has_reserved_token = key in self.keys_with_token
+        self.keys_with_token.discard(key)
         if result.intents:
-            Execution(self, key, result, has_turn).step()
+            Execution(self, key, result, has_reserved_token).step()
         else:
             self.queue.forget(key)
             self.queue.set_after(key, result.requeue_after_ns, result.is_standing)

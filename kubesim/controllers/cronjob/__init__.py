@@ -23,7 +23,7 @@ from kubesim.kernel.time import MILLISECOND, SECOND, format_time, parse_time
 from kubesim.types import Object
 
 RESOURCE, JOBS = "cronjobs.batch", "jobs.batch"
-LATE_NS = 100 * MILLISECOND  # upstream's nextScheduleDelta
+SCHEDULE_DELTA_NS = 100 * MILLISECOND  # upstream's nextScheduleDelta
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 
 
@@ -59,11 +59,14 @@ class CronJobController(ControllerBase):
             return DONE
         uid, spec = cronjob["metadata"]["uid"], cronjob["spec"]
         schedule = (uid, spec["schedule"], spec.get("timeZone") or "")
-        known = self._schedules.get(key, schedule)
+        previous = self._schedules.get(key, schedule)
         self._schedules[key] = schedule
         jobs = list(view.indexed(JOBS, "controller", uid).values())
         sync = _Sync(cronjob, jobs, now_ns)
-        return sync.result() if known == schedule or known[0] != uid or spec.get("suspend") else sync.postponed()
+        is_same_cronjob = previous[0] == uid
+        if previous != schedule and is_same_cronjob and not spec.get("suspend"):
+            return sync.result_after_schedule_change()
+        return sync.result()
 
 
 class _Sync:
@@ -72,9 +75,9 @@ class _Sync:
     def __init__(self, cronjob: Object, jobs: Sequence[Object], now_ns: int) -> None:
         self.cronjob = cronjob
         self.spec: Object = cronjob["spec"]
-        self.jobs = [(job, finished_type(job)) for job in jobs]
+        self.jobs = [(job, finished_type(job)) for job in jobs]  # each with "Complete", "Failed", or "" if it is unfinished
         self.now_ns = now_ns
-        self.now = now_ns // SECOND
+        self.now = now_ns // SECOND  # schedules are computed in seconds
         self.status: Object = {**(cronjob.get("status") or {})}
         self.active: list[Object] = [each for each in self.status.get("active") or () if each.keys() >= {"namespace", "name", "uid"}]
         self.intents: list[Intent] = []
@@ -82,25 +85,25 @@ class _Sync:
 
     def result(self) -> Result:
         """Run the sync and return its actions, with the status update last."""
-        missing = self.settle()
-        if missing:
-            return Result(missing)
-        start = None if self.cronjob["metadata"].get("deletionTimestamp") else self.plan()
-        self.trim()
-        intents, self.intents = self.intents, []  # Burst callbacks refer to this sync, so keeping the list would form a reference cycle
-        return Result([*intents, *(self.written() if start is None else start)], self.wait_ns)
+        job_lookups = self.sync_active_jobs()
+        if job_lookups:
+            return Result(job_lookups)
+        start_actions = None if self.cronjob["metadata"].get("deletionTimestamp") else self.schedule_next_job()
+        self.trim_history()
+        intents, self.intents = self.intents, []  # callbacks in the list refer to this sync, so keeping it would form a reference cycle
+        return Result([*intents, *(self.status_update() if start_actions is None else start_actions)], self.wait_ns)
 
-    def postponed(self) -> Result:
+    def result_after_schedule_change(self) -> Result:
         """Handle a changed schedule: skip missed runs and requeue for the next scheduled time."""
-        schedule, where = parse(self.spec["schedule"]), zone(self.spec.get("timeZone") or "")
-        self.wait_for_next(schedule, where, most_recent(schedule, self.earliest(with_deadline=False), self.now, where))
+        schedule, time_zone = parse(self.spec["schedule"]), zone(self.spec.get("timeZone") or "")
+        self.wait_for_next(schedule, time_zone, most_recent(schedule, self.earliest(with_deadline=False), self.now, time_zone))
         return Result((), self.wait_ns)
 
-    def said(self, type_: str, reason: str, message: str) -> None:
-        """Record an event about the CronJob."""
+    def record_event(self, type_: str, reason: str, message: str) -> None:
+        """Record an Event about the CronJob."""
         self.intents.append(EventIntent(self.cronjob, type_, reason, message))
 
-    def written(self) -> list[Intent]:
+    def status_update(self) -> list[Intent]:
         """Return the status update, if the status changed. Fields are in upstream's order."""
         fields = {"active": self.active, **{name: self.status.get(name) for name in ("lastScheduleTime", "lastSuccessfulTime")}}
         status = {name: value for name, value in fields.items() if value}
@@ -108,183 +111,191 @@ class _Sync:
 
     # -- active Jobs --
 
-    def settle(self) -> list[Intent]:
-        """Remove finished Jobs from the active list, and return live GETs for active Jobs missing from the cache."""
-        lost = {reference["uid"]: reference for reference in self.active}
-        for job, kind in self.jobs:
+    def sync_active_jobs(self) -> list[Intent]:
+        """Remove finished Jobs from the active list. Return an uncached GET for each active Job that is missing from the cache."""
+        unmatched = {reference["uid"]: reference for reference in self.active}
+        for job, finished_as in self.jobs:
             uid = job["metadata"]["uid"]
-            found = lost.pop(uid, None)
-            if found is None and not kind:
-                self.said("Warning", "UnexpectedJob", f"Saw a job that the controller did not create or forgot: {job['metadata']['name']}")
-            elif found is not None and kind:
+            active_reference = unmatched.pop(uid, None)
+            if active_reference is None and not finished_as:
+                self.record_event(
+                    "Warning", "UnexpectedJob", f"Saw a job that the controller did not create or forgot: {job['metadata']['name']}"
+                )
+            elif active_reference is not None and finished_as:
                 self.active = [reference for reference in self.active if reference["uid"] != uid]
-                self.said("Normal", "SawCompletedJob", f"Saw completed job: {job['metadata']['name']}, condition: {kind}")
+                self.record_event("Normal", "SawCompletedJob", f"Saw completed job: {job['metadata']['name']}, condition: {finished_as}")
             completed = (job.get("status") or {}).get("completionTime")
-            if kind == "Complete" and completed and completed > self.status.get("lastSuccessfulTime", ""):
+            if finished_as == "Complete" and completed and completed > self.status.get("lastSuccessfulTime", ""):
                 self.status["lastSuccessfulTime"] = completed
-        return [self.look_for(reference) for reference in lost.values()]
+        return [self.check_missing_job(reference) for reference in unmatched.values()]
 
-    def look_for(self, reference: Object) -> Intent:
+    def check_missing_job(self, reference: Object) -> Intent:
         """GET an active Job that is not in the cache, and drop it from the active list if it is NotFound."""
 
-        def failed(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Intent]:
             if error.reason != "NotFound":
                 return ()
-            left = [other for other in self.active if other["uid"] != reference["uid"]]
-            status = {**self.status, "active": left} if left else {k: v for k, v in self.status.items() if k != "active"}
+            remaining = [other for other in self.active if other["uid"] != reference["uid"]]
+            status = {**self.status, "active": remaining} if remaining else {k: v for k, v in self.status.items() if k != "active"}
             event = EventIntent(self.cronjob, "Normal", "MissingJob", f"Active job went missing: {reference['name']}")
             return [event, update(RESOURCE, {**self.cronjob, "status": status}, "status")]
 
-        return Burst([get(JOBS, reference["namespace"], reference["name"])], on_failure=failed, expected=("NotFound",))
+        return Burst([get(JOBS, reference["namespace"], reference["name"])], on_failure=on_error, expected=("NotFound",))
 
     # -- scheduling --
 
-    def plan(self) -> list[Intent] | None:
+    def schedule_next_job(self) -> list[Intent] | None:
         """Return the actions that start the due Job, or None if there is none. Also sets the requeue delay."""
         name = self.spec.get("timeZone") or ""
-        time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], name, self.since())
+        time = 0 if self.spec.get("suspend") else first_due(self.spec["schedule"], name, self.last_schedule_time())
         if self.now < time:  # fast path: nothing is due yet
             self.wait_until(time)
             return None
         try:
-            where = zone(name)
+            time_zone = zone(name)
         except ValueError as error:
-            self.said("Warning", "UnknownTimeZone", f'invalid timeZone: "{name}": {error}')
+            self.record_event("Warning", "UnknownTimeZone", f'invalid timeZone: "{name}": {error}')
             return None
         if self.spec.get("suspend"):
             return None
         try:
             schedule = parse(self.spec["schedule"])
         except ValueError as error:
-            self.said("Warning", "UnparseableSchedule", f'unparseable schedule: "{self.spec["schedule"]}" : {error}')
+            self.record_event("Warning", "UnparseableSchedule", f'unparseable schedule: "{self.spec["schedule"]}" : {error}')
             return None
         try:
-            due = most_recent(schedule, self.earliest(with_deadline=True), self.now, where)
+            due = most_recent(schedule, self.earliest(with_deadline=True), self.now, time_zone)
         except ValueError as error:
-            self.said("Warning", "InvalidSchedule", f"invalid schedule: {self.spec['schedule']} : {error}")
+            self.record_event("Warning", "InvalidSchedule", f"invalid schedule: {self.spec['schedule']} : {error}")
             return None
         if due.missed > MISSED_MANY:
             text = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew"
-            self.said("Warning", "TooManyMissedTimes", text)
-        self.wait_for_next(schedule, where, due)
-        return None if due.time is None else self.start(due, where)
+            self.record_event("Warning", "TooManyMissedTimes", text)
+        self.wait_for_next(schedule, time_zone, due)
+        return None if due.time is None else self.start_job(due, time_zone)
 
-    def since(self) -> str:
+    def last_schedule_time(self) -> str:
         """Return ``lastScheduleTime``, or the creation time before the first run."""
         text: str = self.status.get("lastScheduleTime") or self.cronjob["metadata"]["creationTimestamp"]
         return text
 
     def earliest(self, with_deadline: bool) -> int:
         """Return the time after which scheduled runs are considered, in seconds."""
-        earliest = parse_time(self.since()) // SECOND
+        earliest = parse_time(self.last_schedule_time()) // SECOND
         deadline = self.spec.get("startingDeadlineSeconds")
         return max(earliest, self.now - deadline) if with_deadline and deadline is not None else earliest
 
-    def wait_for_next(self, schedule: Schedule, where: Zone, due: Due) -> None:
+    def wait_for_next(self, schedule: Schedule, time_zone: Zone, due: Due) -> None:
         """Requeue for the next scheduled time."""
         if self.spec.get("startingDeadlineSeconds") is not None:
-            due = most_recent(schedule, self.earliest(with_deadline=False), self.now, where)
-        recent = due.time if due.time is not None else (self.now if due.missed else due.earliest)
-        time = next_time(schedule, recent, where)
+            due = most_recent(schedule, self.earliest(with_deadline=False), self.now, time_zone)
+        if due.time is not None:
+            recent = due.time
+        else:
+            recent = self.now if due.missed else due.earliest
+        time = next_time(schedule, recent, time_zone)
         if time is not None:
             self.wait_until(time)
 
     def wait_until(self, time: int) -> None:
         """Requeue for just after ``time``, in seconds."""
-        self.wait_ns = max(time * SECOND + LATE_NS - self.now_ns, 0) or 1
+        self.wait_ns = max(time * SECOND + SCHEDULE_DELTA_NS - self.now_ns, 0) or 1
 
-    def start(self, due: Due, where: Zone) -> list[Intent] | None:
+    def start_job(self, due: Due, time_zone: Zone) -> list[Intent] | None:
         """Create the Job for the due time, unless it already ran or the deadline or concurrency policy prevents it."""
         assert due.time is not None
         deadline = self.spec.get("startingDeadlineSeconds")
         if deadline is not None and due.time + deadline < self.now:
-            self.said("Warning", "MissSchedule", f"Missed scheduled time to start a job: {rfc1123(due.time)}")
+            self.record_event("Warning", "MissSchedule", f"Missed scheduled time to start a job: {rfc1123(due.time)}")
             return None
-        job = self.new_job(due.time, where)
+        job = self.new_job(due.time, time_zone)
         name, scheduled = job["metadata"]["name"], format_time(due.time * SECOND)
         if any(reference["name"] == name for reference in self.active) or self.status.get("lastScheduleTime") == scheduled:
             return None
         policy = self.spec.get("concurrencyPolicy", "Allow")
         if policy == "Forbid" and self.active:
             text = "Not starting job because prior execution is running and concurrency policy is Forbid"
-            self.said("Normal", "JobAlreadyActive", text)
+            self.record_event("Normal", "JobAlreadyActive", text)
             return None
         if policy == "Replace" and self.active:
             self.delete_jobs([(reference["namespace"], reference["name"]) for reference in self.active])
             self.active = []
-        return [self.creation(job, scheduled)]
+        return [self.create_job(job, scheduled)]
 
-    def creation(self, job: Object, scheduled: str) -> Intent:
-        """Create the Job and add it to the active list, even if an earlier attempt already created it."""
+    def create_job(self, job: Object, scheduled: str) -> Intent:
+        """Return the action that creates the Job and adds it to the active list, even if an earlier attempt already created it."""
         namespace = job["metadata"]["namespace"]
 
-        def begun(stored: Object) -> Sequence[Intent]:
+        def mark_active(stored: Object) -> Sequence[Intent]:
             metadata = stored["metadata"]
             reference = {"kind": "Job", "namespace": metadata["namespace"], "name": metadata["name"], "uid": metadata["uid"]}
             self.active.append({**reference, "apiVersion": "batch/v1", "resourceVersion": metadata["resourceVersion"]})
             self.status["lastScheduleTime"] = scheduled
-            return self.written()
+            return self.status_update()
 
-        def created(stored: Object) -> Sequence[Intent]:
-            return [EventIntent(self.cronjob, "Normal", "SuccessfulCreate", f"Created job {stored['metadata']['name']}"), *begun(stored)]
+        def on_created(stored: Object) -> Sequence[Intent]:
+            return [
+                EventIntent(self.cronjob, "Normal", "SuccessfulCreate", f"Created job {stored['metadata']['name']}"),
+                *mark_active(stored),
+            ]
 
-        def known(stored: Object) -> Sequence[Intent]:
+        def on_existing_job(stored: Object) -> Sequence[Intent]:
             owner = controller_of(stored)
             if owner is None or owner["uid"] != self.cronjob["metadata"]["uid"] or finished_type(stored):
                 return ()
-            return begun(stored)
+            return mark_active(stored)
 
-        def failed(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Intent]:
             if error.reason == "AlreadyExists":
-                return [Burst([get(JOBS, namespace, job["metadata"]["name"])], on_success=known, expected=("NotFound",))]
+                return [Burst([get(JOBS, namespace, job["metadata"]["name"])], on_success=on_existing_job, expected=("NotFound",))]
             return [EventIntent(self.cronjob, "Warning", "FailedCreate", f"Error creating job: {error.message}")]
 
-        return Burst([create(JOBS, namespace, job)], created, failed, expected=("AlreadyExists",))
+        return Burst([create(JOBS, namespace, job)], on_created, on_error, expected=("AlreadyExists",))
 
-    def new_job(self, time: int, where: Zone) -> Object:
+    def new_job(self, time: int, time_zone: Zone) -> Object:
         """Build the Job for a scheduled time."""
         template, metadata = self.spec["jobTemplate"], self.cronjob["metadata"]
-        own = template.get("metadata") or {}
-        fresh: Object = {"name": f"{metadata['name']}-{time // 60}", "namespace": metadata["namespace"]}
-        if own.get("labels"):
-            fresh["labels"] = own["labels"]
-        fresh["annotations"] = {**(own.get("annotations") or {}), SCHEDULED_AT: rfc3339(time, where)}
-        fresh["ownerReferences"] = [controller_reference(self.cronjob)]
-        return {"kind": "Job", "apiVersion": "batch/v1", "metadata": fresh, "spec": template["spec"]}
+        template_metadata = template.get("metadata") or {}
+        job_metadata: Object = {"name": f"{metadata['name']}-{time // 60}", "namespace": metadata["namespace"]}
+        if template_metadata.get("labels"):
+            job_metadata["labels"] = template_metadata["labels"]
+        job_metadata["annotations"] = {**(template_metadata.get("annotations") or {}), SCHEDULED_AT: rfc3339(time, time_zone)}
+        job_metadata["ownerReferences"] = [controller_reference(self.cronjob)]
+        return {"kind": "Job", "apiVersion": "batch/v1", "metadata": job_metadata, "spec": template["spec"]}
 
     # -- history --
 
-    def trim(self) -> None:
+    def trim_history(self) -> None:
         """Delete the oldest finished Jobs beyond the limits."""
-        for kind, field in (("Complete", "successfulJobsHistoryLimit"), ("Failed", "failedJobsHistoryLimit")):
+        for finished_as, field in (("Complete", "successfulJobsHistoryLimit"), ("Failed", "failedJobsHistoryLimit")):
             limit = self.spec.get(field)
             if limit is None:
                 continue
-            finished = [job for job, type_ in self.jobs if type_ == kind]
+            finished = [job for job, type_ in self.jobs if type_ == finished_as]
             if len(finished) <= limit:
                 continue
             finished.sort(key=lambda job: ((job.get("status") or {}).get("startTime", ""), job["metadata"]["name"]))
-            doomed = finished[: len(finished) - limit]
-            self.delete_jobs([(job["metadata"]["namespace"], job["metadata"]["name"]) for job in doomed])
-            gone = {job["metadata"]["uid"] for job in doomed}
-            self.active = [reference for reference in self.active if reference["uid"] not in gone]
+            excess_jobs = finished[: len(finished) - limit]
+            self.delete_jobs([(job["metadata"]["namespace"], job["metadata"]["name"]) for job in excess_jobs])
+            deleted_uids = {job["metadata"]["uid"] for job in excess_jobs}
+            self.active = [reference for reference in self.active if reference["uid"] not in deleted_uids]
 
     def delete_jobs(self, jobs: Sequence[tuple[str, str]]) -> None:
         """Delete Jobs and their Pods."""
         requests: list[Request] = [delete(JOBS, namespace, name, propagationPolicy="Background") for namespace, name in jobs]
         names = iter([name for _, name in jobs])
 
-        def deleted(_: Object) -> Sequence[Intent]:
+        def on_deleted(_: Object) -> Sequence[Intent]:
             return [EventIntent(self.cronjob, "Normal", "SuccessfulDelete", f"Deleted job {next(names)}")]
 
-        def failed(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Intent]:
             if error.reason == "NotFound":
                 next(names)
                 return ()
             return [EventIntent(self.cronjob, "Warning", "FailedDelete", f"Deleted job: {error.message}")]
 
         if requests:
-            self.intents.append(Burst(requests, deleted, failed, expected=("NotFound",)))
+            self.intents.append(Burst(requests, on_deleted, on_error, expected=("NotFound",)))
 
 
 CONTROLLER = CronJobController

@@ -15,8 +15,8 @@ from kubesim.kernel.time import SECOND, parse_time
 
 MINUTE_SECONDS, HOUR_SECONDS, DAY_SECONDS = 60, 3600, 86400
 YEARS_MAX = 5
-TIMES_MAX = 8192  # cache size: a sync repeats the same few queries, and many CronJobs share a schedule
-MISSED_MANY = 100
+CACHE_SIZE = 8192  # a sync repeats the same few queries, and many CronJobs share a schedule
+MISSED_MANY = 100  # more missed runs than this cause a TooManyMissedTimes warning
 
 
 class Due(NamedTuple):
@@ -27,43 +27,43 @@ class Due(NamedTuple):
     missed: int
 
 
-@lru_cache(TIMES_MAX)
-def next_time(schedule: Schedule, after: int, where: Zone) -> int | None:
-    """The first time of a schedule after ``after``, None if there is none within five years. All in seconds."""
+@lru_cache(CACHE_SIZE)
+def next_time(schedule: Schedule, after: int, time_zone: Zone) -> int | None:
+    """Return the schedule's first time after ``after``, or None if there is none within five years. Times are Unix seconds."""
     if schedule.every_seconds:
         return after + schedule.every_seconds
-    if not (schedule.minutes and schedule.hours):  # the field is ","
+    if not (schedule.minutes and schedule.hours):  # a field written as "," matches nothing
         return None
     time = after + 1
-    year_max = local(time, where).year + YEARS_MAX
-    added = False
+    year_max = local(time, time_zone).year + YEARS_MAX
+    is_aligned = False  # whether ``time`` was advanced already, and so lies on a whole minute or hour
     while True:
-        now = local(time, where)
+        now = local(time, time_zone)
         if now.year > year_max:
             return None
         if now.month not in schedule.months:
-            time, added = instant(now.year, now.month + 1, 1, 0, where), True
+            time, is_aligned = instant(now.year, now.month + 1, 1, 0, time_zone), True
             continue
-        if not _is_day(schedule, now.day, now.isoweekday() % 7):
-            time, added = _next_midnight(instant(now.year, now.month, now.day, 0, where), where), True
+        if not _matches_day(schedule, now.day, now.isoweekday() % 7):
+            time, is_aligned = _next_midnight(instant(now.year, now.month, now.day, 0, time_zone), time_zone), True
             continue
         if now.hour not in schedule.hours:
-            if not added:
-                time, added = time - now.minute * MINUTE_SECONDS - now.second, True
+            if not is_aligned:
+                time, is_aligned = time - now.minute * MINUTE_SECONDS - now.second, True
             time += HOUR_SECONDS
             continue
         if now.minute not in schedule.minutes:
-            if not added:
-                time, added = time - now.second, True
+            if not is_aligned:
+                time, is_aligned = time - now.second, True
             time += MINUTE_SECONDS
             continue
         if now.second:
-            time, added = time + MINUTE_SECONDS - now.second, True
+            time, is_aligned = time + MINUTE_SECONDS - now.second, True
             continue
         return time
 
 
-@lru_cache(TIMES_MAX)
+@lru_cache(CACHE_SIZE)
 def first_due(text: str, zone_name: str, since: str) -> int:
     """Return the first scheduled time after the timestamp ``since``, in seconds; 0 if there is none or the input is invalid."""
     try:
@@ -72,40 +72,40 @@ def first_due(text: str, zone_name: str, since: str) -> int:
         return 0
 
 
-def _is_day(schedule: Schedule, day: int, weekday: int) -> bool:
+def _matches_day(schedule: Schedule, day: int, weekday: int) -> bool:
     of_month, of_week = day in schedule.days, weekday in schedule.weekdays
-    return of_month and of_week if schedule.days_are_and else of_month or of_week
+    return (of_month and of_week) if schedule.days_are_and else (of_month or of_week)
 
 
-def _next_midnight(midnight: int, where: Zone) -> int:
+def _next_midnight(midnight: int, time_zone: Zone) -> int:
     """Return the start of the next day, which is not 00:00 if daylight saving skips midnight."""
-    today = local(midnight, where)
+    today = local(midnight, time_zone)
     time = midnight + DAY_SECONDS
-    found = local(time, where)
-    if found.hour and found.hour <= 12:
-        time -= found.hour * HOUR_SECONDS
-        if local(time, where).day == today.day:
+    next_day = local(time, time_zone)
+    if next_day.hour and next_day.hour <= 12:
+        time -= next_day.hour * HOUR_SECONDS
+        if local(time, time_zone).day == today.day:
             time += HOUR_SECONDS
-    elif found.hour > 12:
-        time += (24 - found.hour) * HOUR_SECONDS
+    elif next_day.hour > 12:
+        time += (24 - next_day.hour) * HOUR_SECONDS
     return time
 
 
-def most_recent(schedule: Schedule, earliest: int, now: int, where: Zone) -> Due:
-    """The last time of a schedule in (earliest, now]. Raises ValueError for a schedule that is due twice a second."""
-    first = next_time(schedule, earliest, where)
+def most_recent(schedule: Schedule, earliest: int, now: int, time_zone: Zone) -> Due:
+    """Find the schedule's last time in (earliest, now]. Raises ValueError if two scheduled times are less than a second apart."""
+    first = next_time(schedule, earliest, time_zone)
     if first is None or now < first:
         return Due(None, earliest, 0)
-    second = next_time(schedule, first, where)
+    second = next_time(schedule, first, time_zone)
     if second is None or now < second:
         return Due(first, earliest, 0)
-    between = second - first
-    if between < 1:
+    interval = second - first
+    if interval < 1:
         raise ValueError("time difference between two schedules is less than 1 second")
-    missed = (now - first) // between + 1
+    missed = (now - first) // interval + 1
     # Go back one interval more than the rough count says, and let the schedule find its times from there: intervals may differ.
-    time = next_time(schedule, first + (missed - 2) * between, where)
+    time = next_time(schedule, first + (missed - 2) * interval, time_zone)
     recent = None
     while time is not None and time <= now:
-        recent, time = time, next_time(schedule, time, where)
+        recent, time = time, next_time(schedule, time, time_zone)
     return Due(recent, earliest, missed)

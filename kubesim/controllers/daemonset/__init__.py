@@ -1,8 +1,16 @@
 """The DaemonSet controller: runs one Pod on every eligible node.
 
-Each reconcile performs the first step that is needed: adopt or release Pods and ControllerRevisions; sync the current template's revision;
-create and delete Pods (at most 250); advance the rolling update; write the status; trim the history. Failed Pods are deleted with a
-per-node back-off of one second to fifteen minutes.
+Each reconcile performs only the first of these steps that has work to do:
+
+1. adopt or release Pods and ControllerRevisions;
+2. create or renumber the current template's revision;
+3. create and delete Pods (at most 250 of each);
+4. advance the rolling update;
+5. write the status;
+6. trim the revision history.
+
+Failed Pods are deleted with a per-node back-off of one second to fifteen minutes. ``state.py`` caches the DaemonSet's state on each node
+and defines the rolling update states (FORCED, CANDIDATE and so on).
 
 Upstream: pkg/controller/daemon (daemon_controller.go, update.go).
 """
@@ -22,8 +30,8 @@ from kubesim.controllers.daemonset.state import (
     CANDIDATE,
     FORCED,
     MISPLACED,
+    NO_POD_NEEDED,
     NONE,
-    NOTHING,
     READY,
     REPLACED,
     STARTING,
@@ -31,12 +39,20 @@ from kubesim.controllers.daemonset.state import (
     UNAVAILABLE,
     DaemonPods,
     DaemonState,
-    Standing,
+    NodeState,
 )
 from kubesim.controllers.daemonset.template import Template
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_since_ns
 from kubesim.controllers.replicaset import by_controller, pod_mapper
-from kubesim.controllers.revision_history import POD_LABEL, PatchMemo, by_revision, equal, next_number, orphans_by_namespace, patch_of
+from kubesim.controllers.revision_history import (
+    POD_LABEL,
+    PatchMemo,
+    by_revision,
+    next_number,
+    orphans_by_namespace,
+    patch_of,
+    with_equal_data,
+)
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.template_hash import template_hash
 from kubesim.controllers.view import DAEMON_NODES
@@ -77,10 +93,10 @@ class DaemonSetController(ControllerBase):
     rationed = frozenset((RESOURCE,))
 
     def __init__(self) -> None:
-        self._memo = PatchMemo()
+        self._revision_cache = PatchMemo()
         self._templates: dict[str, tuple[Object, Template]] = {}  # DaemonSet uid -> (spec.template, its parsed form)
         self.backoff: dict[tuple[str, str], tuple[int, int]] = {}  # (uid, node) -> (ns to wait, since when)
-        self._uids: dict[str, str] = {}
+        self._uids: dict[str, str] = {}  # DaemonSet key -> uid, to drop its state after it is deleted
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of a DaemonSet. O(nodes that changed), O(nodes) after a change of the template."""
@@ -95,27 +111,27 @@ class DaemonSetController(ControllerBase):
             return Result([EventIntent(daemon_set, "Warning", "SelectingAll", message)])
         if metadata.get("deletionTimestamp"):
             return DONE
-        claims = _claims(daemon_set, view)
-        if claims:
-            return Result(claims)
+        ownership_changes = _adopt_and_release(daemon_set, view)
+        if ownership_changes:
+            return Result(ownership_changes)
         revisions = by_revision(view.indexed(REVISIONS, "controller", metadata["uid"]).values())
-        current = self._memo.current(daemon_set, revisions, lambda: _newest_equal(daemon_set, revisions))
+        current = self._revision_cache.current(daemon_set, revisions, lambda: _newest_matching_revision(daemon_set, revisions))
         if current is None or current is not revisions[-1]:
-            return Result([_revision_intent(daemon_set, revisions, current, view), Again(0)])
+            return Result([_revision_action(daemon_set, revisions, current, view), Again(0)])
         return _Sync(self, daemon_set, revisions, view, now_ns).result()
 
     def template(self, daemon_set: Object, hash_: str) -> Template:
         """Return the parsed current template, cached per DaemonSet."""
         uid, template = daemon_set["metadata"]["uid"], daemon_set["spec"]["template"]
-        known = self._templates.get(uid)
-        if known is None or known[0] is not template or known[1].hash != hash_:
-            known = self._templates[uid] = (template, Template(daemon_set, hash_))
+        cached = self._templates.get(uid)  # (spec.template, its parsed form)
+        if cached is None or cached[0] is not template or cached[1].hash != hash_:
+            cached = self._templates[uid] = (template, Template(daemon_set, hash_))
             if len(self._templates) > 1024:
                 del self._templates[next(iter(self._templates))]
-        return known[1]
+        return cached[1]
 
-    def may_retry(self, uid: str, node: str, now_ns: int) -> int:
-        """Return 0 and increase the back-off if a failed Pod on the node may be deleted now; else return when it may."""
+    def next_retry_ns(self, uid: str, node: str, now_ns: int) -> int:
+        """Return when a failed Pod on the node may be deleted. If that is now, increase the back-off and return 0."""
         wait_ns, since_ns = self.backoff.get((uid, node), (0, 0))
         if wait_ns and now_ns - since_ns > 2 * BACKOFF_NS_MAX:
             wait_ns = 0
@@ -125,37 +141,44 @@ class DaemonSetController(ControllerBase):
         return 0
 
 
-def _newest_equal(daemon_set: Object, revisions: Sequence[Object]) -> Object | None:
-    found = equal(revisions, patch_of(daemon_set))
-    return found[-1] if found else None
+def _newest_matching_revision(daemon_set: Object, revisions: Sequence[Object]) -> Object | None:
+    """Return the newest revision that has the DaemonSet's current template, or None."""
+    matching = with_equal_data(revisions, patch_of(daemon_set))
+    return matching[-1] if matching else None
 
 
-def _revision_intent(daemon_set: Object, revisions: Sequence[Object], known: Object | None, view: View) -> Intent:
+def _revision_action(daemon_set: Object, revisions: Sequence[Object], equal_revision: Object | None, view: View) -> Intent:
     """Create the current template's revision, or renumber an equal older one. A name conflict increments ``collisionCount``."""
     metadata, number = daemon_set["metadata"], next_number(revisions)
-    if known is not None:
-        return update(REVISIONS, {**known, "revision": number})
+    if equal_revision is not None:
+        return update(REVISIONS, {**equal_revision, "revision": number})
     status = daemon_set.get("status") or {}
     hash_ = template_hash(daemon_set["spec"]["template"], status.get("collisionCount"))
     labels = {**((daemon_set["spec"]["template"].get("metadata") or {}).get("labels") or {}), POD_LABEL: hash_}
-    own: Object = {"name": f"{metadata['name']}-{hash_}", "namespace": metadata["namespace"], "labels": labels}
+    revision_metadata: Object = {"name": f"{metadata['name']}-{hash_}", "namespace": metadata["namespace"], "labels": labels}
     if metadata.get("annotations"):
-        own["annotations"] = metadata["annotations"]
+        revision_metadata["annotations"] = metadata["annotations"]
     reference = {"apiVersion": daemon_set["apiVersion"], "kind": daemon_set["kind"], "name": metadata["name"], "uid": metadata["uid"]}
-    own["ownerReferences"] = [{**reference, "controller": True, "blockOwnerDeletion": True}]
-    revision = {"kind": "ControllerRevision", "apiVersion": "apps/v1", "metadata": own, "data": patch_of(daemon_set), "revision": number}
+    revision_metadata["ownerReferences"] = [{**reference, "controller": True, "blockOwnerDeletion": True}]
+    revision = {
+        "kind": "ControllerRevision",
+        "apiVersion": "apps/v1",
+        "metadata": revision_metadata,
+        "data": patch_of(daemon_set),
+        "revision": number,
+    }
 
-    def failed(error: ApiError) -> Sequence[Intent]:
+    def on_error(error: ApiError) -> Sequence[Intent]:
         if error.reason != "AlreadyExists" or view.get(REVISIONS, key_of(revision)) is None:
             return ()
-        fresh = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
-        return [update(RESOURCE, {**daemon_set, "status": fresh}, "status")]
+        new_status = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
+        return [update(RESOURCE, {**daemon_set, "status": new_status}, "status")]
 
-    return Burst([create(REVISIONS, metadata["namespace"], revision)], on_failure=failed, expected=("AlreadyExists",))
+    return Burst([create(REVISIONS, metadata["namespace"], revision)], on_failure=on_error, expected=("AlreadyExists",))
 
 
-def _claims(daemon_set: Object, view: View) -> list[Intent]:
-    """Adopt and release Pods and revisions. Adoption first checks with a live GET that the DaemonSet still exists."""
+def _adopt_and_release(daemon_set: Object, view: View) -> list[Intent]:
+    """Adopt and release Pods and revisions. Before adopting, check with an uncached GET that the DaemonSet still exists."""
     metadata = daemon_set["metadata"]
     uid, namespace = metadata["uid"], metadata["namespace"]
     selector = selector_of(daemon_set)
@@ -164,27 +187,27 @@ def _claims(daemon_set: Object, view: View) -> list[Intent]:
     candidates = owned.orphans_matching(namespace, selector.matches)
     if group is not None and any(not selector.matches(dict(labels)) for labels in group.labels_all):
         candidates += [pod for key in group.states if (pod := view.get("pods", key)) is not None]
-    found = claim(daemon_set, candidates, selector.matches) if candidates else None
-    intents: list[Intent] = [release_request(daemon_set, "pods", pod) for pod in found.release] if found is not None else []
-    adopt = [adopt_request(daemon_set, "pods", pod) for pod in found.adopt] if found is not None else []
+    claim_result = claim(daemon_set, candidates, selector.matches) if candidates else None
+    intents: list[Intent] = [release_request(daemon_set, "pods", pod) for pod in claim_result.release] if claim_result is not None else []
+    adoptions = [adopt_request(daemon_set, "pods", pod) for pod in claim_result.adopt] if claim_result is not None else []
     for revision in view.indexed(REVISIONS, "orphan", namespace).values():
         if selector.matches(revision["metadata"].get("labels") or {}) and not revision["metadata"].get("deletionTimestamp"):
-            adopt.append(adopt_request(daemon_set, REVISIONS, revision))
+            adoptions.append(adopt_request(daemon_set, REVISIONS, revision))
 
-    def adopted(live: Object) -> Sequence[Intent]:
-        return adopt if live["metadata"]["uid"] == uid and not live["metadata"].get("deletionTimestamp") else ()
+    def adopt_if_still_live(live: Object) -> Sequence[Intent]:
+        return adoptions if live["metadata"]["uid"] == uid and not live["metadata"].get("deletionTimestamp") else ()
 
-    if adopt:
-        intents.append(Burst([get(RESOURCE, namespace, metadata["name"])], on_success=adopted))
+    if adoptions:
+        intents.append(Burst([get(RESOURCE, namespace, metadata["name"])], on_success=adopt_if_still_live))
     return intents
 
 
 class _Sync:
-    """One sync of a DaemonSet whose Pods and revisions are claimed and whose current revision exists."""
+    """One sync of a DaemonSet, after its Pods and revisions have been adopted and its current revision has been created."""
 
     def __init__(self, controller: DaemonSetController, daemon_set: Object, revisions: Sequence[Object], view: View, now_ns: int) -> None:
         self.controller = controller
-        self.set = daemon_set
+        self.daemon_set = daemon_set
         self.revisions = revisions
         self.view = view
         self.now_ns = now_ns
@@ -196,108 +219,111 @@ class _Sync:
         self.events: list[Intent] = []
         self.state: DaemonState = view.derived(DaemonPods).of(self.uid)
         strategy = daemon_set["spec"].get("updateStrategy") or {}
-        self.rolling = strategy.get("rollingUpdate") or {} if strategy.get("type", "RollingUpdate") == "RollingUpdate" else None
-        self.surges = bool(self.rolling) and _scaled((self.rolling or {}).get("maxSurge", 0), 100) > 0
+        is_rolling = strategy.get("type", "RollingUpdate") == "RollingUpdate"
+        self.rolling = (strategy.get("rollingUpdate") or {}) if is_rolling else None  # the strategy's parameters; None for OnDelete
+        self.has_surge = bool(self.rolling) and _resolve_int_or_percent((self.rolling or {}).get("maxSurge", 0), 100) > 0
 
     def result(self) -> Result:
         """Refresh the per-node states and return the actions that they require."""
         self.refresh()
         state = self.state
         nodes = list(islice(state.create, BURST_REPLICAS))
-        doomed = [key for keys in state.delete.values() for key in keys][:BURST_REPLICAS]
-        if not nodes and not doomed and self.rolling is not None:
-            nodes, doomed = self.rolled()
-        requeue_ns = min(state.look_again.values(), default=0) - self.now_ns if state.look_again else None
-        if nodes or doomed:
-            return Result([*self.events, *self.actions(nodes, doomed)], requeue_ns)
-        status = self.status_intents()
-        return Result([*self.events, *(status or self.superfluous_history())], requeue_ns)
+        keys_to_delete = [key for keys in state.delete.values() for key in keys][:BURST_REPLICAS]
+        if not nodes and not keys_to_delete and self.rolling is not None:
+            nodes, keys_to_delete = self.plan_rolling_update()
+        requeue_ns = min(state.recheck_times.values(), default=0) - self.now_ns if state.recheck_times else None
+        if nodes or keys_to_delete:
+            return Result([*self.events, *self.create_and_delete_pods(nodes, keys_to_delete)], requeue_ns)
+        status = self.status_update()
+        return Result([*self.events, *(status or self.trim_history())], requeue_ns)
 
     def refresh(self) -> None:
         """Recompute the state of each dirty node, or of all nodes if the template or strategy changed."""
         state = self.state
-        signature = (self.template, self.min_ready_seconds, self.surges)
+        signature = (self.template, self.min_ready_seconds, self.has_surge)
         if state.signature is None or state.signature != signature:
             state.signature = signature
-            state.dirty.update(dict.fromkeys(state.standing))
+            state.dirty.update(dict.fromkeys(state.node_states))
             state.dirty.update(dict.fromkeys(state.pods_on))
             state.dirty.update((node["metadata"]["name"], None) for node in self.view.list("nodes"))
-        due = [node for node, time_ns in state.look_again.items() if time_ns <= self.now_ns]
+        due = [node for node, time_ns in state.recheck_times.items() if time_ns <= self.now_ns]
         dirty, state.dirty = {**state.dirty, **dict.fromkeys(due)}, {}
         for node in dirty:
-            state.set(node, self.standing(node))
+            state.set(node, self.compute_node_state(node))
 
-    def standing(self, name: str) -> Standing:
+    def compute_node_state(self, name: str) -> NodeState:
         """Compute the DaemonSet's state on one node."""
         node = self.view.get("nodes", name) if name else None
         pods = [pod for key in self.state.pods_on.get(name, ()) if (pod := self.view.get("pods", key)) is not None]
         pods = [pod for pod in pods if not (_phase(pod) in ("Succeeded", "Failed") and pod["metadata"].get("deletionTimestamp"))]
         if node is None:
-            stranded = tuple(
+            unscheduled_keys = tuple(
                 key_of(pod) for pod in pods if not pod["spec"].get("nodeName") and not pod["metadata"].get("deletionTimestamp")
             )
-            return Standing(delete=stranded) if stranded else NOTHING
-        should_run, should_stay = self.template.fits(node)
+            return NodeState(delete=unscheduled_keys) if unscheduled_keys else NO_POD_NEEDED
+        should_run, should_keep_running = self.template.fits(node)
         if not pods:
-            return Standing(desired=True, create=True, rolling=UNAVAILABLE if not self.surges else NONE) if should_run else NOTHING
-        if len(pods) == 1 and should_run and self.is_settled(pods[0]):
+            if not should_run:
+                return NO_POD_NEEDED
+            return NodeState(desired=True, create=True, rolling=NONE if self.has_surge else UNAVAILABLE)
+        if len(pods) == 1 and should_run and self.is_decided_by_readiness(pods[0]):
             return READY if is_ready(pods[0]) else STARTING
-        pods.sort(key=_age)
-        doomed, look_again_ns = self.doomed(name, pods, should_stay)
-        rolling, old_pod, again_ns = self.rolling_standing(pods, should_run)
+        pods.sort(key=_keep_order)
+        keys_to_delete, recheck_ns = self.pods_to_delete(name, pods, should_keep_running)
+        rolling, old_pod, next_check_ns = self.rolling_update_state(pods, should_run)
         if not should_run:
-            again_ns = min(filter(None, (look_again_ns, again_ns)), default=0)
-            return Standing(misscheduled=True, delete=doomed, rolling=rolling, old_pod=old_pod, look_again_ns=again_ns)
+            next_check_ns = min(filter(None, (recheck_ns, next_check_ns)), default=0)
+            return NodeState(misscheduled=True, delete=keys_to_delete, rolling=rolling, old_pod=old_pod, recheck_ns=next_check_ns)
         first = pods[0]
         ready, available_ns = is_ready(first), self.available_ns(first)
-        waits = [wait for wait in (look_again_ns, again_ns, available_ns if available_ns > self.now_ns else 0) if wait]
-        return Standing(
+        waits = [wait for wait in (recheck_ns, next_check_ns, available_ns if available_ns > self.now_ns else 0) if wait]
+        return NodeState(
             desired=True,
             scheduled=True,
             ready=ready,
             available=0 <= available_ns <= self.now_ns,
             updated=self.is_updated(first),
-            create=self.surges and not any(map(_is_running, pods)),
-            delete=doomed,
+            create=self.has_surge and not any(map(_is_active, pods)),
+            delete=keys_to_delete,
             rolling=rolling,
             old_pod=old_pod,
-            look_again_ns=min(waits, default=0),
+            recheck_ns=min(waits, default=0),
         )
 
-    def is_settled(self, pod: Object) -> bool:
+    def is_decided_by_readiness(self, pod: Object) -> bool:
         """Whether a node's only Pod is up to date and its readiness alone decides the node's state. This is the common case."""
-        is_plain = not self.min_ready_seconds and not self.surges and not pod["metadata"].get("deletionTimestamp")
-        return is_plain and self.is_updated(pod) and _phase(pod) not in ("Succeeded", "Failed")
+        is_simple_case = not self.min_ready_seconds and not self.has_surge and not pod["metadata"].get("deletionTimestamp")
+        return is_simple_case and self.is_updated(pod) and _phase(pod) not in ("Succeeded", "Failed")
 
-    def doomed(self, node: str, pods: Sequence[Object], should_stay: bool) -> tuple[tuple[str, ...], int]:
+    def pods_to_delete(self, node: str, pods: Sequence[Object], should_keep_running: bool) -> tuple[tuple[str, ...], int]:
         """Return the keys of the node's Pods to delete, and when to recheck the node."""
         alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
-        if not should_stay:
+        if not should_keep_running:
             return tuple(key_of(pod) for pod in alive), 0
-        doomed: list[str] = []
+        keys_to_delete: list[str] = []
         running: list[Object] = []
-        look_again_ns = 0
+        recheck_ns = 0
         for pod in alive:
             phase, name = _phase(pod), f"{self.namespace}/{pod['metadata']['name']}"
             if phase == "Failed":
-                retry_ns = self.controller.may_retry(self.uid, node, self.now_ns)
+                retry_ns = self.controller.next_retry_ns(self.uid, node, self.now_ns)
                 if retry_ns:
-                    look_again_ns = retry_ns
+                    recheck_ns = retry_ns
                     continue
                 text = f"Found failed daemon pod {name} on node {node}, will try to kill it"
-                self.events.append(EventIntent(self.set, "Warning", "FailedDaemonPod", text))
-                doomed.append(key_of(pod))
+                self.events.append(EventIntent(self.daemon_set, "Warning", "FailedDaemonPod", text))
+                keys_to_delete.append(key_of(pod))
             elif phase == "Succeeded":
                 text = f"Found succeeded daemon pod {name} on node {node}, will try to delete it"
-                self.events.append(EventIntent(self.set, "Normal", "SucceededDaemonPod", text))
-                doomed.append(key_of(pod))
+                self.events.append(EventIntent(self.daemon_set, "Normal", "SucceededDaemonPod", text))
+                keys_to_delete.append(key_of(pod))
             else:
                 running.append(pod)
         if len(running) > 1:
-            doomed += [key_of(pod) for pod in (self.surplus_of_surge(running) if self.surges else running[1:])]
-        return tuple(doomed), look_again_ns
+            keys_to_delete += [key_of(pod) for pod in (self.excess_surge_pods(running) if self.has_surge else running[1:])]
+        return tuple(keys_to_delete), recheck_ns
 
-    def surplus_of_surge(self, running: Sequence[Object]) -> list[Object]:
+    def excess_surge_pods(self, running: Sequence[Object]) -> list[Object]:
         """Return the excess Pods during a surge. One new and one old Pod may coexist until the new one is available."""
         new = next((pod for pod in running if self.is_updated(pod)), None)
         old = next((pod for pod in running if not self.is_updated(pod)), None)
@@ -306,50 +332,50 @@ class _Sync:
             surplus.append(old)
         return surplus
 
-    def rolling_standing(self, pods: Sequence[Object], should_run: bool) -> tuple[int, str, int]:
+    def rolling_update_state(self, pods: Sequence[Object], should_run: bool) -> tuple[int, str, int]:
         """Return (the node's rolling update state, the old Pod's key, when to recheck)."""
         alive = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
         new = [pod for pod in alive if self.is_updated(pod)]
         old = [pod for pod in alive if not self.is_updated(pod)]
         if len(new) > 1 or len(old) > 1:
-            return (SURGED if self.surges else UNAVAILABLE), "", 0
-        again_ns = next((time_ns for pod in alive if (time_ns := self.available_ns(pod)) > self.now_ns), 0)
+            return (SURGED if self.has_surge else UNAVAILABLE), "", 0
+        next_check_ns = next((time_ns for pod in alive if (time_ns := self.available_ns(pod)) > self.now_ns), 0)
         new_available = bool(new) and 0 <= self.available_ns(new[0]) <= self.now_ns
         old_available = bool(old) and 0 <= self.available_ns(old[0]) <= self.now_ns
         old_key = key_of(old[0]) if old else ""
-        if self.surges:
+        if self.has_surge:
             if not old:
-                return NONE, "", again_ns
+                return NONE, "", next_check_ns
             if new:
-                return (REPLACED if new_available else SURGED), old_key, again_ns
+                return (REPLACED if new_available else SURGED), old_key, next_check_ns
             if not should_run:
-                return (MISPLACED if old_available else REPLACED), old_key, again_ns
-            return (CANDIDATE if old_available else FORCED), old_key, again_ns
-        if bool(old) == bool(new):
-            return UNAVAILABLE, "", again_ns
+                return (MISPLACED if old_available else REPLACED), old_key, next_check_ns
+            return (CANDIDATE if old_available else FORCED), old_key, next_check_ns
+        if bool(old) == bool(new):  # no Pod at all, or both an old and a new one
+            return UNAVAILABLE, "", next_check_ns
         if new:
-            return (NONE if new_available else UNAVAILABLE), "", again_ns
-        return (CANDIDATE if old_available else FORCED), old_key, again_ns
+            return (NONE if new_available else UNAVAILABLE), "", next_check_ns
+        return (CANDIDATE if old_available else FORCED), old_key, next_check_ns
 
-    def rolled(self) -> tuple[list[str], list[str]]:
-        """A step of the rolling update: (nodes that get a Pod, Pods to delete)."""
+    def plan_rolling_update(self) -> tuple[list[str], list[str]]:
+        """Plan the next step of the rolling update. Return (the nodes that get a new Pod, the keys of the Pods to delete)."""
         assert self.rolling is not None
         state = self.state
-        desired = state.counts[0]
-        surge = _scaled(self.rolling.get("maxSurge", 0), desired)
-        unavailable = _scaled(self.rolling.get("maxUnavailable", 1), desired)
-        if not surge and not unavailable:
-            unavailable = 1
+        desired, _, _, _, available, _ = state.counts
+        max_surge = _resolve_int_or_percent(self.rolling.get("maxSurge", 0), desired)
+        max_unavailable = _resolve_int_or_percent(self.rolling.get("maxUnavailable", 1), desired)
+        if not max_surge and not max_unavailable:
+            max_unavailable = 1
         forced, candidates = list(state.by_rolling[FORCED]), list(state.by_rolling[CANDIDATE])
-        if not surge:
-            room = max(unavailable - len(state.by_rolling[UNAVAILABLE]) - len(forced), 0)
-            nodes = forced + candidates[:room]
-            return [], [state.standing[node].old_pod for node in nodes][:BURST_REPLICAS]
-        room = max(surge - len(state.by_rolling[SURGED]), 0)
+        if not max_surge:
+            allowed_count = max(max_unavailable - len(state.by_rolling[UNAVAILABLE]) - len(forced), 0)
+            nodes = forced + candidates[:allowed_count]
+            return [], [state.node_states[node].old_pod for node in nodes][:BURST_REPLICAS]
+        allowed_count = max(max_surge - len(state.by_rolling[SURGED]), 0)
         misplaced = list(state.by_rolling[MISPLACED])
-        spare = max(state.counts[4] + len(misplaced) - desired, 0)
-        doomed = [state.standing[node].old_pod for node in (*state.by_rolling[REPLACED], *misplaced[:spare])]
-        return (forced + candidates[:room])[:BURST_REPLICAS], doomed
+        excess_available = max(available + len(misplaced) - desired, 0)
+        keys_to_delete = [state.node_states[node].old_pod for node in (*state.by_rolling[REPLACED], *misplaced[:excess_available])]
+        return (forced + candidates[:allowed_count])[:BURST_REPLICAS], keys_to_delete
 
     def is_updated(self, pod: Object) -> bool:
         """Whether a Pod has the current revision hash."""
@@ -364,57 +390,61 @@ class _Sync:
         since_ns = ready_since_ns(pod)
         return since_ns + self.min_ready_seconds * SECOND if since_ns else -1
 
-    def actions(self, nodes: Sequence[str], doomed: Sequence[str]) -> list[Intent]:
+    def create_and_delete_pods(self, nodes: Sequence[str], keys_to_delete: Sequence[str]) -> list[Intent]:
         """Create and delete Pods. The status is written now on a failure, else by the reconcile that observes the changes."""
         intents: list[Intent] = []
 
         def after(error: ApiError | None) -> Sequence[Intent]:
-            return self.status_intents() if error is not None else ()
+            return self.status_update() if error is not None else ()
 
         if nodes:
             requests = [create("pods", self.namespace, self.template.pod_for(node)) for node in nodes]
-            intents.append(Burst(requests, None, self.failed("Create", "creating"), after, event=self.said("Create", "Created")))
-        if doomed:
+            intents.append(
+                Burst(requests, None, self.failure_callback("Create", "creating"), after, event=self.success_event("Create", "Created"))
+            )
+        if keys_to_delete:
             deletes: list[Request] = []
-            for key in doomed:
+            for key in keys_to_delete:
                 namespace, _, name = key.partition("/")
                 pod = self.view.get("pods", key)
                 options = {"preconditions": {"uid": pod["metadata"]["uid"]}} if pod is not None else {}
                 deletes.append(delete("pods", namespace, name, **options))
-            intents.append(Burst(deletes, None, self.failed("Delete", "deleting"), after, event=self.said("Delete", "Deleted")))
+            intents.append(
+                Burst(deletes, None, self.failure_callback("Delete", "deleting"), after, event=self.success_event("Delete", "Deleted"))
+            )
         return intents
 
-    def said(self, verb: str, done: str) -> EventIntent:
+    def success_event(self, verb: str, done: str) -> EventIntent:
         """Return the Event for a successful request. The Pod's name is appended later."""
-        return EventIntent(self.set, "Normal", f"Successful{verb}", f"{done} pod: ")
+        return EventIntent(self.daemon_set, "Normal", f"Successful{verb}", f"{done} pod: ")
 
-    def failed(self, verb: str, doing: str) -> Callable[[ApiError], Sequence[Intent]]:
+    def failure_callback(self, verb: str, doing: str) -> Callable[[ApiError], Sequence[Intent]]:
         """Return the callback that records the Event for a failed request."""
-        return lambda error: [EventIntent(self.set, "Warning", f"Failed{verb}", f"Error {doing}: {error.message}")]
+        return lambda error: [EventIntent(self.daemon_set, "Warning", f"Failed{verb}", f"Error {doing}: {error.message}")]
 
-    def status_intents(self) -> list[Intent]:
-        """Write the status if it differs; fields in upstream's order, zeros left out where upstream does."""
+    def status_update(self) -> list[Intent]:
+        """Return the status update, if the status changed. Field order and omitted zeros are as upstream."""
         desired, scheduled, misscheduled, ready, available, updated = self.state.counts
-        old = self.set.get("status") or {}
+        old = self.daemon_set.get("status") or {}
         status: Object = {"currentNumberScheduled": scheduled, "numberMisscheduled": misscheduled, "desiredNumberScheduled": desired}
-        status |= {"numberReady": ready, "observedGeneration": self.set["metadata"].get("generation", 0)}
+        status |= {"numberReady": ready, "observedGeneration": self.daemon_set["metadata"].get("generation", 0)}
         optional = (("updatedNumberScheduled", updated), ("numberAvailable", available), ("numberUnavailable", desired - available))
         status |= {field: count for field, count in optional if count}
         for field in ("collisionCount", "conditions"):
             if old.get(field) is not None:
                 status[field] = old[field]
-        return [] if status == old else [update(RESOURCE, {**self.set, "status": status}, "status")]
+        return [] if status == old else [update(RESOURCE, {**self.daemon_set, "status": status}, "status")]
 
-    def superfluous_history(self) -> list[Intent]:
+    def trim_history(self) -> list[Intent]:
         """Delete the oldest revisions beyond ``revisionHistoryLimit`` that no Pod uses."""
         old = self.revisions[:-1]
-        surplus = len(old) - self.set["spec"].get("revisionHistoryLimit", 10)
+        surplus = len(old) - self.daemon_set["spec"].get("revisionHistoryLimit", 10)
         if surplus <= 0:
             return []
         group = self.view.derived(OwnedPods).group(self.uid)
-        live = {dict(labels).get(POD_LABEL) for labels in group.labels_all} if group is not None else set()
-        dead = [revision for revision in old if (revision["metadata"].get("labels") or {}).get(POD_LABEL) not in live]
-        return [delete(REVISIONS, self.namespace, revision["metadata"]["name"]) for revision in dead[:surplus]]
+        hashes_in_use = {dict(labels).get(POD_LABEL) for labels in group.labels_all} if group is not None else set()
+        unused = [revision for revision in old if (revision["metadata"].get("labels") or {}).get(POD_LABEL) not in hashes_in_use]
+        return [delete(REVISIONS, self.namespace, revision["metadata"]["name"]) for revision in unused[:surplus]]
 
 
 def _phase(pod: Object) -> str:
@@ -422,19 +452,19 @@ def _phase(pod: Object) -> str:
     return phase
 
 
-def _is_running(pod: Object) -> bool:
-    """Whether a Pod neither has ended nor is being deleted."""
+def _is_active(pod: Object) -> bool:
+    """Whether a Pod is neither terminal nor terminating."""
     return not pod["metadata"].get("deletionTimestamp") and _phase(pod) not in ("Succeeded", "Failed")
 
 
-def _age(pod: Object) -> tuple[bool, int, str]:
+def _keep_order(pod: Object) -> tuple[bool, int, str]:
     """Sort key: bound Pods first, then the oldest."""
     created = pod["metadata"].get("creationTimestamp")
     return not pod["spec"].get("nodeName"), parse_time(created) if created else 0, pod["metadata"]["name"]
 
 
-def _scaled(value: Any, total: int) -> int:
-    """A number, or a percentage of ``total`` rounded up."""
+def _resolve_int_or_percent(value: Any, total: int) -> int:
+    """Resolve an IntOrString: return an int unchanged, or a percentage of ``total`` rounded up."""
     return value if isinstance(value, int) else -(-int(value.rstrip("%")) * total // 100)
 
 

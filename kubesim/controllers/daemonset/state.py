@@ -1,6 +1,7 @@
-"""Incrementally updated state of each DaemonSet: its Pods by node, the dirty nodes and the status counts.
+"""The state of each DaemonSet: its Pods by node, what it needs on each node, and the counts for its status.
 
-The controller recomputes only dirty nodes, so a Pod event costs the same with 5,000 nodes as with five.
+Informer events mark a node *dirty* when the node or one of its daemon Pods changes. The DaemonSet controller recomputes only the dirty
+nodes, so a Pod event costs the same with 5,000 nodes as with five.
 """
 
 from typing import NamedTuple
@@ -11,18 +12,18 @@ from kubesim.controllers.daemonset.template import target_node
 from kubesim.controllers.view import DAEMON_NODES, Caches
 from kubesim.types import Object
 
-NONE, UNAVAILABLE, FORCED, CANDIDATE, SURGED, REPLACED, MISPLACED = range(7)  # a node's rolling update state; see ``Standing``
+# The state of a rolling update on one node. An "old" Pod has an outdated template, and a "new" Pod has the current one.
+NONE = 0  # there is nothing to update
+UNAVAILABLE = 1  # without maxSurge: the node counts against maxUnavailable
+FORCED = 2  # the old Pod is unavailable, so it is replaced regardless of maxUnavailable and maxSurge
+CANDIDATE = 3  # the old Pod is available, so it is replaced when maxUnavailable or maxSurge allows
+SURGED = 4  # with maxSurge: a new Pod runs beside the old one and is not available yet
+REPLACED = 5  # with maxSurge: the old Pod can be deleted now
+MISPLACED = 6  # with maxSurge: the node should run no Pod, but its available old Pod is kept until enough others are available
 
 
-class Standing(NamedTuple):
-    """The state of a DaemonSet on one node.
-
-    ``rolling`` without surge: UNAVAILABLE counts against maxUnavailable, FORCED has an unavailable old Pod (replaced at once), and
-    CANDIDATE has an available old Pod.
-
-    With surge: FORCED and CANDIDATE get a new Pod beside the old one, and SURGED waits for it to become available. REPLACED can lose its
-    old Pod now. MISPLACED should run no Pod, but its old Pod is available and stays until enough others are.
-    """
+class NodeState(NamedTuple):
+    """The state of a DaemonSet on one node: how the node counts in the status, and which Pods to create or delete there."""
 
     desired: bool = False
     scheduled: bool = False
@@ -30,11 +31,11 @@ class Standing(NamedTuple):
     ready: bool = False
     available: bool = False
     updated: bool = False
-    create: bool = False
-    delete: tuple[str, ...] = ()  # Pod keys
-    rolling: int = NONE
+    create: bool = False  # whether the node needs a new Pod
+    delete: tuple[str, ...] = ()  # the keys of the Pods to delete
+    rolling: int = NONE  # the node's rolling update state
     old_pod: str = ""  # the key of the Pod that a rolling update would delete
-    look_again_ns: int = 0  # when to recompute even without an event; 0 for never
+    recheck_ns: int = 0  # when to recompute even without an event; 0 for never
 
     @property
     def flags(self) -> tuple[bool, bool, bool, bool, bool, bool]:
@@ -42,30 +43,30 @@ class Standing(NamedTuple):
         return self[:6]
 
 
-NOTHING = Standing()
-STARTING = Standing(desired=True, scheduled=True, updated=True, rolling=UNAVAILABLE)  # a single up-to-date Pod that is not ready yet
-READY = Standing(desired=True, scheduled=True, ready=True, available=True, updated=True)
+NO_POD_NEEDED = NodeState()
+STARTING = NodeState(desired=True, scheduled=True, updated=True, rolling=UNAVAILABLE)  # a single up-to-date Pod that is not ready yet
+READY = NodeState(desired=True, scheduled=True, ready=True, available=True, updated=True)
 
 
 class DaemonState:
-    """One DaemonSet (by uid)."""
+    """The per-node states of one DaemonSet, with their totals."""
 
-    __slots__ = ("by_rolling", "counts", "create", "delete", "dirty", "look_again", "pods_on", "signature", "standing")
+    __slots__ = ("by_rolling", "counts", "create", "delete", "dirty", "node_states", "pods_on", "recheck_times", "signature")
 
     def __init__(self) -> None:
-        self.pods_on: dict[str, dict[str, None]] = {}
-        self.dirty: dict[str, None] = {}
-        self.signature: object = None  # the template and strategy for which ``standing`` was computed
-        self.standing: dict[str, Standing] = {}
+        self.pods_on: dict[str, dict[str, None]] = {}  # node -> Pod keys
+        self.dirty: dict[str, None] = {}  # the nodes to recompute
+        self.signature: object = None  # the template and strategy for which ``node_states`` was computed
+        self.node_states: dict[str, NodeState] = {}
         self.counts = [0] * 6  # desired, scheduled, misscheduled, ready, available, updated
-        self.create: dict[str, None] = {}
-        self.delete: dict[str, tuple[str, ...]] = {}
-        self.by_rolling: list[dict[str, None]] = [{} for _ in range(MISPLACED + 1)]
-        self.look_again: dict[str, int] = {}
+        self.create: dict[str, None] = {}  # the nodes that need a Pod
+        self.delete: dict[str, tuple[str, ...]] = {}  # node -> keys of the Pods to delete
+        self.by_rolling: list[dict[str, None]] = [{} for _ in range(MISPLACED + 1)]  # rolling update state -> nodes
+        self.recheck_times: dict[str, int] = {}  # node -> when to recompute it even without an event
 
-    def set(self, node: str, new: Standing) -> None:
+    def set(self, node: str, new: NodeState) -> None:
         """Replace a node's state and update the totals. O(1)."""
-        old = self.standing.pop(node, NOTHING)
+        old = self.node_states.pop(node, NO_POD_NEEDED)
         if new is not old:
             self.counts = [count + now - before for count, now, before in zip(self.counts, new.flags, old.flags)]
         if old.rolling:
@@ -74,27 +75,30 @@ class DaemonState:
             self.by_rolling[new.rolling][node] = None
         self.create.pop(node, None)
         self.delete.pop(node, None)
-        self.look_again.pop(node, None)
+        self.recheck_times.pop(node, None)
         if new.create:
             self.create[node] = None
         if new.delete:
             self.delete[node] = new.delete
-        if new.look_again_ns:
-            self.look_again[node] = new.look_again_ns
-        if new is not NOTHING:
-            self.standing[node] = new
+        if new.recheck_ns:
+            self.recheck_times[node] = new.recheck_ns
+        if new is not NO_POD_NEEDED:
+            self.node_states[node] = new
 
     def check(self) -> None:
         """Verify the totals against the per-node states. Raises AssertionError."""
-        for place in range(6):
-            assert self.counts[place] == sum(standing.flags[place] for standing in self.standing.values()), (place, self.counts)
-        assert set(self.create) == {node for node, standing in self.standing.items() if standing.create}
+        for index in range(6):
+            assert self.counts[index] == sum(node_state.flags[index] for node_state in self.node_states.values()), (index, self.counts)
+        assert set(self.create) == {node for node, node_state in self.node_states.items() if node_state.create}
         for rolling in range(1, MISPLACED + 1):
-            assert set(self.by_rolling[rolling]) == {node for node, standing in self.standing.items() if standing.rolling == rolling}
+            assert set(self.by_rolling[rolling]) == {node for node, node_state in self.node_states.items() if node_state.rolling == rolling}
 
 
 class DaemonPods:
-    """Derived view of all DaemonSets; ``of(uid)`` returns one's state. Relevant node events set the DAEMON_NODES flag."""
+    """The states of all DaemonSets, kept up to date by Pod and node events.
+
+    A node event that can affect a DaemonSet gets the DAEMON_NODES flag, which triggers the controller's event handler.
+    """
 
     __slots__ = ("_nodes", "_owner_of", "_pods", "states")
 
@@ -106,7 +110,7 @@ class DaemonPods:
         self._pods: Informer | None = caches.informer("pods")  # None once the Pod handler is registered, at the first DaemonSet
 
     def of(self, uid: str) -> DaemonState:
-        """The state of a DaemonSet."""
+        """Return the state of the DaemonSet with this uid, creating it if necessary."""
         if self._pods is not None:
             pods, self._pods = self._pods, None
             pods.add_keyed_handler(self.on_pod)
@@ -131,32 +135,35 @@ class DaemonPods:
     )
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """Handle a Pod event: mark its node dirty. O(1)."""
-        known = self._owner_of.get(key)
-        if known is None and (new is None or _has_same_owners(old, new)):
+        old_entry = self._owner_of.get(key)
+        if old_entry is None and (new is None or _has_same_owners(old, new)):
             return  # common case: still not a DaemonSet's Pod
-        if known is not None and old is not None and new is not None and new["spec"] is old["spec"] and _has_same_owners(old, new):
-            self.states[known[0]].dirty[known[1]] = None
+        if old_entry is not None and old is not None and new is not None and new["spec"] is old["spec"] and _has_same_owners(old, new):
+            uid, node = old_entry
+            self.states[uid].dirty[node] = None
             return
         owner = controller_of(new) if new is not None else None
-        if known is None and (owner is None or owner["kind"] != "DaemonSet"):
+        if old_entry is None and (owner is None or owner["kind"] != "DaemonSet"):
             return
         if new is not None and owner is not None and owner["kind"] == "DaemonSet":
-            place = (owner["uid"], target_node(new))
+            new_entry = (owner["uid"], target_node(new))
         else:
-            place = None
-        if known is not None and known != place:
-            state = self.of(known[0])
-            pods = state.pods_on.get(known[1], {})
+            new_entry = None
+        if old_entry is not None and old_entry != new_entry:
+            uid, node = old_entry
+            state = self.of(uid)
+            pods = state.pods_on.get(node, {})
             pods.pop(key, None)
             if not pods:
-                state.pods_on.pop(known[1], None)
-            state.dirty[known[1]] = None
+                state.pods_on.pop(node, None)
+            state.dirty[node] = None
             del self._owner_of[key]
-        if place is not None:
-            state = self.of(place[0])
-            state.pods_on.setdefault(place[1], {})[key] = None
-            state.dirty[place[1]] = None
-            self._owner_of[key] = place
+        if new_entry is not None:
+            uid, node = new_entry
+            state = self.of(uid)
+            state.pods_on.setdefault(node, {})[key] = None
+            state.dirty[node] = None
+            self._owner_of[key] = new_entry
 
     @looks_at("metadata.labels", "spec")
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:

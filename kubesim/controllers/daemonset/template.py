@@ -28,16 +28,16 @@ TOLERATED = (
     ("node.kubernetes.io/pid-pressure", NO_SCHEDULE),
     ("node.kubernetes.io/unschedulable", NO_SCHEDULE),
 )
-PINS_MAX = 16_384
+AFFINITY_CACHE_SIZE = 16_384
 NETWORK_UNAVAILABLE = "node.kubernetes.io/network-unavailable"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-Terms = Sequence[tuple[Selector, Sequence[Object]]] | None
+Terms = Sequence[tuple[Selector, Sequence[Object]]] | None  # (matchExpressions, matchFields) of each node selector term
 
 
 class Template:
     """The Pod template of one revision, with its node constraints parsed once."""
 
-    __slots__ = ("_affinity", "_metadata", "_node_name", "_part", "_selector", "_spec", "_terms", "hash", "tolerations")
+    __slots__ = ("_affinity", "_metadata", "_node_name", "_selector", "_shared_spec", "_spec", "_terms", "hash", "tolerations")
 
     def __init__(self, daemon_set: Object, hash_: str) -> None:
         template = daemon_set["spec"]["template"]
@@ -49,26 +49,26 @@ class Template:
         self._affinity = spec.get("affinity") or {}
         self._terms = _terms((self._affinity.get("nodeAffinity") or {}).get(REQUIRED))
         generation = (daemon_set["metadata"].get("annotations") or {}).get(TEMPLATE_GENERATION)
-        own = template.get("metadata") or {}
-        labels = {**(own.get("labels") or {}), POD_LABEL: hash_}
+        template_metadata = template.get("metadata") or {}
+        labels = {**(template_metadata.get("labels") or {}), POD_LABEL: hash_}
         if generation:
             labels[TEMPLATE_GENERATION_LABEL] = generation
         metadata: Object = {"generateName": f"{daemon_set['metadata']['name']}-", "namespace": daemon_set["metadata"]["namespace"]}
         metadata["labels"] = labels
         for field in ("annotations", "finalizers"):
-            if own.get(field):
-                metadata[field] = own[field]
+            if template_metadata.get(field):
+                metadata[field] = template_metadata[field]
         metadata["ownerReferences"] = [controller_reference(daemon_set)]
         self._metadata = metadata
         self._spec = {**spec, "tolerations": self.tolerations}
-        self._part = shared_part(self._spec)
+        self._shared_spec = shared_part(self._spec)  # the spec fields that are the same in all Pods
 
     def pod_for(self, node_name: str) -> Object:
         """Build the Pod for a node. All but its affinity is shared with the other Pods."""
         affinity = pinned_to(node_name)
         if self._affinity:
             affinity = {**self._affinity, "nodeAffinity": {**(self._affinity.get("nodeAffinity") or {}), **affinity["nodeAffinity"]}}
-        spec = joined(self._part, {**self._spec, "affinity": affinity})
+        spec = joined(self._shared_spec, {**self._spec, "affinity": affinity})
         return {"kind": "Pod", "apiVersion": "v1", "metadata": self._metadata, "spec": spec}
 
     def fits(self, node: Object) -> tuple[bool, bool]:
@@ -79,7 +79,7 @@ class Template:
         if self._selector and any(labels.get(key) != value for key, value in self._selector.items()):
             return False, False
         if self._terms is not None and not any(
-            selector.matches(labels) and all(_has_name(field, name) for field in fields) for selector, fields in self._terms
+            selector.matches(labels) and all(_matches_field(field, name) for field in fields) for selector, fields in self._terms
         ):
             return False, False
         taints = (node.get("spec") or {}).get("taints") or ()
@@ -91,7 +91,7 @@ class Template:
         return any(tolerates(toleration, taint) for toleration in self.tolerations)
 
 
-@lru_cache(PINS_MAX)
+@lru_cache(AFFINITY_CACHE_SIZE)
 def pinned_to(node_name: str) -> Object:
     """Return the affinity that pins a Pod to a node. All DaemonSets share the object, so it is parsed only once."""
     terms = [{"matchFields": [{"key": NODE_NAME, "operator": "In", "values": [node_name]}]}]
@@ -99,19 +99,22 @@ def pinned_to(node_name: str) -> Object:
 
 
 def tolerations_of(spec: Object) -> list[Object]:
-    """The template's tolerations and those that every daemon has."""
+    """Return the template's tolerations, plus those that the controller adds to every daemon Pod."""
     added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in TOLERATED]
     if spec.get("hostNetwork"):
         added.append({"key": NETWORK_UNAVAILABLE, "operator": "Exists", "effect": NO_SCHEDULE})
-    own = [toleration for toleration in spec.get("tolerations") or () if not any(_is_same(toleration, other) for other in added)]
-    return own + added
+    from_template = [
+        toleration for toleration in spec.get("tolerations") or () if not any(_is_same_toleration(toleration, other) for other in added)
+    ]
+    return from_template + added
 
 
-def _is_same(one: Object, other: Object) -> bool:
+def _is_same_toleration(one: Object, other: Object) -> bool:
     return all(one.get(field) == other.get(field) for field in ("key", "effect", "operator", "value"))
 
 
 def _terms(required: Any) -> Terms:
+    """Parse the terms of a required node affinity, skipping empty ones. Return None if there is no such affinity."""
     if required is None:
         return None
     return [
@@ -121,9 +124,10 @@ def _terms(required: Any) -> Terms:
     ]
 
 
-def _has_name(field: Object, name: str) -> bool:
-    inside = field.get("key") == NODE_NAME and name in (field.get("values") or ())
-    return inside if field["operator"] == "In" else not inside
+def _matches_field(field: Object, name: str) -> bool:
+    """Whether a node with this name satisfies a ``matchFields`` requirement."""
+    is_listed = field.get("key") == NODE_NAME and name in (field.get("values") or ())
+    return is_listed if field["operator"] == "In" else not is_listed
 
 
 def target_node(pod: Object) -> str:

@@ -41,16 +41,16 @@ from kubesim.controllers.deployment.rollout import (
     spec_sum,
     status_of,
 )
-from kubesim.controllers.deployment.scaling import is_scaling_event, resize_intents, scale
+from kubesim.controllers.deployment.scaling import is_scaling_event, resize_if_changed, scale
 from kubesim.controllers.deployment.status import (
     PROGRESSING,
-    Written,
+    StatusChange,
     condition,
     find,
     is_complete,
     pause_condition,
-    plain,
-    progressed,
+    rollout_status,
+    scaling_status,
     with_condition,
 )
 from kubesim.controllers.owned_pods import OwnedPods
@@ -60,7 +60,7 @@ from kubesim.types import Object
 
 
 def replica_set_to_deployments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The Deployment that controls (or controlled) a ReplicaSet; for an orphan, every Deployment that selects it."""
+    """Enqueue the Deployment that controls or controlled a ReplicaSet or, for an orphan, every Deployment that selects it."""
     keys: list[str] = []
     for obj in (old, new):
         owner = controller_of(obj) if obj is not None else None
@@ -82,10 +82,10 @@ def deleted_pod_to_deployment(view: View, old: Object | None, new: Object | None
         return ()
     owner = controller_of(old)
     replica_set = view.get(REPLICA_SETS, f"{old['metadata']['namespace']}/{owner['name']}") if owner else None
-    holder = controller_of(replica_set) if replica_set else None
-    if holder is None or holder["kind"] != "Deployment":
+    replica_set_owner = controller_of(replica_set) if replica_set else None
+    if replica_set_owner is None or replica_set_owner["kind"] != "Deployment":
         return ()
-    key = f"{old['metadata']['namespace']}/{holder['name']}"
+    key = f"{old['metadata']['namespace']}/{replica_set_owner['name']}"
     deployment = view.get(DEPLOYMENTS, key)
     return () if deployment is None or is_rolling(deployment) else (key,)
 
@@ -112,65 +112,65 @@ class DeploymentController(ControllerBase):
         if deployment is None:
             return DONE
         if not deployment["spec"]["selector"]:
-            return _selecting_all(deployment)
+            return _reject_empty_selector(deployment)
         owned = list(view.indexed(REPLICA_SETS, "controller", deployment["metadata"]["uid"]).values())
-        claims = _claims(deployment, owned, view)
-        if claims:
-            return Result(claims)
-        rollout = _rollout(deployment, owned, now_ns)
+        ownership_changes = _adopt_and_release(deployment, owned, view)
+        if ownership_changes:
+            return Result(ownership_changes)
+        rollout = _build_rollout(deployment, owned, now_ns)
         if not deployment["metadata"].get("deletionTimestamp"):
             pause = pause_condition(deployment, now_ns)
             if pause is not None:
-                return Result([_with_status_condition(deployment, pause)])
-        synced = _sync_revision(rollout)
-        if synced:
-            return Result(synced)
+                return Result([_condition_update(deployment, pause)])
+        revision_updates = _sync_revision(rollout)
+        if revision_updates:
+            return Result(revision_updates)
         if deployment["metadata"].get("deletionTimestamp"):
-            return _finish(deployment, [], plain(rollout))
-        if rollback.is_wanted(deployment) and not deployment["spec"].get("paused"):
+            return _result_with_status(deployment, [], scaling_status(rollout))
+        if rollback.is_requested(deployment) and not deployment["spec"].get("paused"):
             return Result(rollback.roll_back(rollout)) if rollout.new is not None else _create_new(rollout, view)
         if deployment["spec"].get("paused") or is_scaling_event(rollout):
             intents = scale(rollout)
             if not intents and deployment["spec"].get("paused"):
                 intents += history_to_delete(deployment, rollout.old)
-            return _finish(deployment, intents, plain(rollout))
+            return _result_with_status(deployment, intents, scaling_status(rollout))
         return _roll_out(rollout, view) if is_rolling(deployment) else _recreate(rollout, view)
 
 
-def _rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> Rollout:
+def _build_rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> Rollout:
     new = find_new(deployment, owned)
     old = [replica_set for replica_set in owned if replica_set is not new]
     return Rollout(deployment, new, tuple(sorted(old, key=by_age)) if old else (), now_ns)
 
 
-def _finish(deployment: Object, intents: Sequence[Intent], written: Written) -> Result:
+def _result_with_status(deployment: Object, intents: Sequence[Intent], status_change: StatusChange) -> Result:
     """Append the status update, if one is needed, to the actions."""
-    if written.status is not None:
-        intents = [*intents, update(DEPLOYMENTS, {**deployment, "status": written.status}, "status")]
-    return Result(intents, written.requeue_after_ns)
+    if status_change.status is not None:
+        intents = [*intents, update(DEPLOYMENTS, {**deployment, "status": status_change.status}, "status")]
+    return Result(intents, status_change.requeue_after_ns)
 
 
 def _roll_out(rollout: Rollout, view: View) -> Result:
-    """RollingUpdate: create the new ReplicaSet, or take a step, or clean up."""
+    """Run the RollingUpdate strategy: create the new ReplicaSet, or resize the ReplicaSets, or trim the history when complete."""
     if rollout.new is None:
         return _create_new(rollout, view)
     intents = rolling.step(rollout)
     if rollout.old and not intents and is_complete(rollout.deployment, rollout.deployment.get("status") or {}):
         intents += history_to_delete(rollout.deployment, rollout.old)
-    return _finish(rollout.deployment, intents, progressed(rollout))
+    return _result_with_status(rollout.deployment, intents, rollout_status(rollout))
 
 
 def _recreate(rollout: Rollout, view: View) -> Result:
-    """Recreate: all old Pods go before a new one comes."""
+    """Run the Recreate strategy: scale the old ReplicaSets to zero, and start the new one only after all old Pods are gone."""
     deployment = rollout.deployment
-    intents: list[Intent] = [intent for old in active(rollout.old) for intent in resize_intents(deployment, old, 0)]
+    intents: list[Intent] = [intent for old in active(rollout.old) for intent in resize_if_changed(deployment, old, 0)]
     if not intents and not _old_pods_running(rollout, view):
         if rollout.new is None:
             return _create_new(rollout, view)
-        intents += resize_intents(deployment, rollout.new, replicas_of(deployment))
+        intents += resize_if_changed(deployment, rollout.new, replicas_of(deployment))
         if not intents and is_complete(deployment, deployment.get("status") or {}):
             intents += history_to_delete(deployment, rollout.old)
-    return _finish(deployment, intents, progressed(rollout))
+    return _result_with_status(deployment, intents, rollout_status(rollout))
 
 
 def _old_pods_running(rollout: Rollout, view: View) -> bool:
@@ -192,36 +192,36 @@ def _create_new(rollout: Rollout, view: View) -> Result:
     replica_set["spec"]["replicas"] = size
     name = replica_set["metadata"]["name"]
 
-    def created(_: Object) -> Sequence[Intent]:
+    def on_created(_: Object) -> Sequence[Intent]:
         message = f"Scaled up replica set {name} from 0 to {size}"
         return [EventIntent(deployment, "Normal", "ScalingReplicaSet", message)] if size else []
 
-    def failed(error: ApiError) -> Sequence[Intent]:
+    def on_failure(error: ApiError) -> Sequence[Intent]:
         if error.reason == "AlreadyExists":
-            return _collided(deployment, view.get(REPLICA_SETS, key_of(replica_set)))
+            return _handle_name_collision(deployment, view.get(REPLICA_SETS, key_of(replica_set)))
         message = f'Failed to create new replica set "{name}": {error.message}'
         intents: list[Intent] = [EventIntent(deployment, "Warning", "ReplicaSetCreateError", message)]
         if progress_deadline_seconds(deployment) is not None:
-            new = condition(PROGRESSING, "False", "ReplicaSetCreateError", message, rollout.now_ns)
-            intents.insert(0, _with_status_condition(deployment, new))
+            progressing = condition(PROGRESSING, "False", "ReplicaSetCreateError", message, rollout.now_ns)
+            intents.insert(0, _condition_update(deployment, progressing))
         return intents
 
     def after(error: ApiError | None) -> Sequence[Intent]:
         if error is not None:
             return ()
-        new = condition(PROGRESSING, "True", "NewReplicaSetCreated", f'Created new replica set "{name}"', rollout.now_ns)
-        return [_with_revision(deployment, str(revision), new)]
+        progressing = condition(PROGRESSING, "True", "NewReplicaSetCreated", f'Created new replica set "{name}"', rollout.now_ns)
+        return [_revision_update(deployment, str(revision), progressing)]
 
-    return Result([Burst([create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)], created, failed, after)])
+    return Result([Burst([create(REPLICA_SETS, deployment["metadata"]["namespace"], replica_set)], on_created, on_failure, after)])
 
 
-def _collided(deployment: Object, known: Object | None) -> Sequence[Intent]:
+def _handle_name_collision(deployment: Object, existing: Object | None) -> Sequence[Intent]:
     """Count a hash collision, unless the existing ReplicaSet is the intended one and the cache was stale."""
-    if known is None:
+    if existing is None:
         return ()
-    owner = controller_of(known)
-    ours = owner is not None and owner["uid"] == deployment["metadata"]["uid"]
-    if ours and equal_ignoring_hash(known["spec"]["template"], deployment["spec"]["template"]):
+    owner = controller_of(existing)
+    is_owned = owner is not None and owner["uid"] == deployment["metadata"]["uid"]
+    if is_owned and equal_ignoring_hash(existing["spec"]["template"], deployment["spec"]["template"]):
         return ()
     status = deployment.get("status") or {}
     status = {**status, "collisionCount": (status.get("collisionCount") or 0) + 1}
@@ -233,60 +233,60 @@ def _sync_revision(rollout: Rollout) -> list[Intent]:
     deployment, new = rollout.deployment, rollout.new
     if new is None:
         return []
-    known = annotations_of(new)
-    wanted = synced_annotations(deployment, known, next_revision(rollout.old))
+    current_annotations = annotations_of(new)
+    desired_annotations = synced_annotations(deployment, current_annotations, next_revision(rollout.old))
     min_ready = deployment["spec"].get("minReadySeconds", 0)
-    if wanted != known or new["spec"].get("minReadySeconds", 0) != min_ready:
+    if desired_annotations != current_annotations or new["spec"].get("minReadySeconds", 0) != min_ready:
         spec = {field: value for field, value in new["spec"].items() if field != "minReadySeconds"}
         if min_ready:
             spec["minReadySeconds"] = min_ready
-        return [update(REPLICA_SETS, {**with_annotations(new, wanted), "spec": spec})]
-    found = None
+        return [update(REPLICA_SETS, {**with_annotations(new, desired_annotations), "spec": spec})]
+    found_condition = None
     conditions = (deployment.get("status") or {}).get("conditions")
     if progress_deadline_seconds(deployment) is not None and find(conditions, PROGRESSING) is None:
         message = f'Found new replica set "{new["metadata"]["name"]}"'
-        found = condition(PROGRESSING, "True", "FoundNewReplicaSet", message, rollout.now_ns)
-    revision = wanted.get(REVISION, "")
-    if found is None and annotations_of(deployment).get(REVISION) == revision:
+        found_condition = condition(PROGRESSING, "True", "FoundNewReplicaSet", message, rollout.now_ns)
+    revision = desired_annotations.get(REVISION, "")
+    if found_condition is None and annotations_of(deployment).get(REVISION) == revision:
         return []
-    return [_with_revision(deployment, revision, found)]
+    return [_revision_update(deployment, revision, found_condition)]
 
 
-def _with_revision(deployment: Object, revision: str, new: Object | None) -> Intent:
-    """Write the revision annotation and a condition, both by the status subresource, as upstream does."""
+def _revision_update(deployment: Object, revision: str, new_condition: Object | None) -> Intent:
+    """Return the request that sets the revision annotation and a condition. As upstream, it uses the status subresource."""
     annotated = with_annotations(deployment, {**annotations_of(deployment), REVISION: revision})
-    if new is None or progress_deadline_seconds(deployment) is None:
+    if new_condition is None or progress_deadline_seconds(deployment) is None:
         return update(DEPLOYMENTS, annotated, "status")
-    return _with_status_condition(annotated, new)
+    return _condition_update(annotated, new_condition)
 
 
-def _with_status_condition(deployment: Object, new: Object) -> Intent:
+def _condition_update(deployment: Object, new_condition: Object) -> Intent:
     status = deployment.get("status") or {}
-    conditions = with_condition(status.get("conditions") or [], new)
+    conditions = with_condition(status.get("conditions") or [], new_condition)
     return update(DEPLOYMENTS, {**deployment, "status": {**status, "conditions": conditions}}, "status")
 
 
-def _claims(deployment: Object, owned: Sequence[Object], view: View) -> list[Intent]:
-    """Adopt and release ReplicaSets. Adoption first checks with a live GET that the Deployment still exists."""
+def _adopt_and_release(deployment: Object, owned: Sequence[Object], view: View) -> list[Intent]:
+    """Adopt and release ReplicaSets. Before adopting, check with an uncached GET that the Deployment still exists."""
     metadata = deployment["metadata"]
     candidates = [*owned, *view.indexed(REPLICA_SETS, "orphan", metadata["namespace"]).values()]
-    found = claim(deployment, candidates, from_object(deployment["spec"]["selector"]).matches)
-    if not found.release and not found.adopt:
+    claim_result = claim(deployment, candidates, from_object(deployment["spec"]["selector"]).matches)
+    if not claim_result.release and not claim_result.adopt:
         return []
-    intents: list[Intent] = [release_request(deployment, REPLICA_SETS, replica_set) for replica_set in found.release]
+    intents: list[Intent] = [release_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.release]
 
     def adopt(live: Object) -> Sequence[Intent]:
         if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
             return ()
-        return [adopt_request(deployment, REPLICA_SETS, replica_set) for replica_set in found.adopt]
+        return [adopt_request(deployment, REPLICA_SETS, replica_set) for replica_set in claim_result.adopt]
 
-    if found.adopt:
+    if claim_result.adopt:
         intents.append(Burst([get(DEPLOYMENTS, metadata["namespace"], metadata["name"])], on_success=adopt))
     return intents
 
 
-def _selecting_all(deployment: Object) -> Result:
-    """An empty selector is refused with an event, once per spec."""
+def _reject_empty_selector(deployment: Object) -> Result:
+    """Reject an empty selector: record a warning Event, and mark the generation as observed."""
     message = "This deployment is selecting all pods. A non-empty selector is required."
     intents: list[Intent] = [EventIntent(deployment, "Warning", "SelectingAll", message)]
     generation = deployment["metadata"].get("generation", 0)

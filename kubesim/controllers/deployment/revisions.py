@@ -30,12 +30,12 @@ NAME_LENGTH_MAX = 253
 
 
 def annotations_of(obj: Object) -> dict[str, str]:
-    """The annotations; read only."""
+    """Return an object's annotations. The caller must not modify them."""
     return obj["metadata"].get("annotations") or {}
 
 
 def revision_of(obj: Object) -> int:
-    """The revision annotation; 0 when it is absent or no number."""
+    """Return the revision annotation, or 0 if it is absent or not a number."""
     text = annotations_of(obj).get(REVISION, "")
     return int(text) if text.isascii() and text.isdigit() else 0
 
@@ -52,7 +52,7 @@ def int_annotation(replica_set: Object, name: str) -> int | None:
 
 
 def with_annotations(obj: Object, annotations: dict[str, str]) -> Object:
-    """The object with other annotations."""
+    """Return a copy of the object with its annotations replaced."""
     return {**obj, "metadata": {**obj["metadata"], "annotations": annotations}}
 
 
@@ -62,26 +62,29 @@ def replicas_annotations(deployment: Object) -> dict[str, str]:
     return {DESIRED: str(desired), MAX: str(desired + max_surge(deployment))}
 
 
-def synced_annotations(deployment: Object, known: dict[str, str], revision: int) -> dict[str, str]:
-    """The annotations a new ReplicaSet should have: the Deployment's, and its revision with the history of former ones."""
-    annotations = {**known}
+def synced_annotations(deployment: Object, current: dict[str, str], revision: int) -> dict[str, str]:
+    """Return the new ReplicaSet's annotations: its ``current`` ones, updated with the Deployment's.
+
+    If its revision is lower than ``revision``, it is raised, and the old number is appended to the revision-history annotation.
+    """
+    annotations = {**current}
     for key, value in annotations_of(deployment).items():
         if key not in NOT_COPIED:
             annotations[key] = value
-    old_text = known.get(REVISION, "")
+    old_text = current.get(REVISION, "")
     if old_text and not (old_text.isascii() and old_text.isdigit()):
         return annotations  # leave a malformed revision alone
     if int(old_text or 0) < revision:
         annotations[REVISION] = str(revision)
         if old_text:
-            history = _extended_history(known.get(HISTORY, ""), old_text)
+            history = _extended_history(current.get(HISTORY, ""), old_text)
             if history is not None:
                 annotations[HISTORY] = history
     return annotations
 
 
 def _extended_history(history: str, revision: str) -> str | None:
-    """The history with one revision more, the oldest dropped beyond 2000 characters; None when it cannot fit."""
+    """Append a revision to the history, dropping the oldest entries beyond 2000 characters. Return None if it cannot fit."""
     revisions = history.split(",") if history else []
     length = len(history) + len(revision) + 1 if history else len(revision)
     while length > HISTORY_LENGTH_MAX and revisions:
@@ -133,7 +136,7 @@ def history_to_delete(deployment: Object, old: Sequence[Object]) -> list[Request
 
 
 def rolled_back(deployment: Object, former: Object) -> Object:
-    """The Deployment with the template and the annotations of one of its ReplicaSets."""
+    """Return a copy of the Deployment with the template and the annotations of its ReplicaSet ``former``."""
     template = former["spec"]["template"]
     metadata = template.get("metadata") or {}
     labels = {key: value for key, value in (metadata.get("labels") or {}).items() if key != HASH_LABEL}

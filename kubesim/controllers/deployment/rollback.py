@@ -21,7 +21,7 @@ from kubesim.controllers.deployment.rollout import DEPLOYMENTS, Rollout, equal_i
 from kubesim.types import Object
 
 
-def is_wanted(deployment: Object) -> bool:
+def is_requested(deployment: Object) -> bool:
     """Whether the annotation names a revision."""
     return ROLLBACK_TO in annotations_of(deployment) and int_annotation(deployment, ROLLBACK_TO) is not None
 
@@ -34,15 +34,16 @@ def roll_back(rollout: Rollout) -> list[Intent]:
     former = former_revision(rollout.all, to_revision)
     if former is None:
         message = "Unable to find the revision to rollback to." if to_revision else "Unable to find last revision."
-        return [EventIntent(deployment, "Warning", "DeploymentRollbackRevisionNotFound", message), _cleared(deployment)]
+        return [EventIntent(deployment, "Warning", "DeploymentRollbackRevisionNotFound", message), _update_without_annotation(deployment)]
     if equal_ignoring_hash(former["spec"]["template"], deployment["spec"]["template"]):
         message = f'The rollback revision contains the same template as current deployment "{name}"'
-        return [EventIntent(deployment, "Warning", "DeploymentRollbackTemplateUnchanged", message), _cleared(deployment)]
+        return [EventIntent(deployment, "Warning", "DeploymentRollbackTemplateUnchanged", message), _update_without_annotation(deployment)]
     message = f'Rolled back deployment "{name}" to revision {revision_of(former)}'
-    done = EventIntent(deployment, "Normal", "DeploymentRollback", message)
-    return [Burst([_cleared(rolled_back(deployment, former))], lambda _: [done])]
+    success_event = EventIntent(deployment, "Normal", "DeploymentRollback", message)
+    return [Burst([_update_without_annotation(rolled_back(deployment, former))], lambda _: [success_event])]
 
 
-def _cleared(deployment: Object) -> Request:
+def _update_without_annotation(deployment: Object) -> Request:
+    """Return the update that writes the Deployment without its rollback annotation."""
     annotations = {key: value for key, value in annotations_of(deployment).items() if key != ROLLBACK_TO}
     return update(DEPLOYMENTS, with_annotations(deployment, annotations))

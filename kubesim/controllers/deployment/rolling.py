@@ -1,7 +1,8 @@
-"""The RollingUpdate strategy: grow the new ReplicaSet within the surge, shrink the old ones within what may be unavailable.
+"""The RollingUpdate strategy of the Deployment controller: grows the new ReplicaSet and shrinks the old ones.
 
-At every moment: sum of ``spec.replicas`` <= replicas + maxSurge, and a scale-down never takes available Pods below
-replicas - maxUnavailable. One step per reconcile, as upstream: up first; else unhealthy old Pods; else healthy old ones.
+The sum of all ``spec.replicas`` never grows beyond replicas + maxSurge, and a scale-down never takes the available Pods below replicas -
+maxUnavailable. As upstream, a reconcile takes one step: it scales up if it can, or else removes unavailable old Pods, or else available
+old Pods.
 
 Upstream: pkg/controller/deployment/rolling.go, util (NewRSNewReplicas).
 """
@@ -18,21 +19,22 @@ from kubesim.controllers.deployment.rollout import (
     spec_sum,
     status_of,
 )
-from kubesim.controllers.deployment.scaling import resize_intents
+from kubesim.controllers.deployment.scaling import resize_if_changed
 from kubesim.types import Object
 
 
 def new_size(deployment: Object, all_replicas: int, new_replicas: int) -> int:
-    """How large the new ReplicaSet (now ``new_replicas`` of ``all_replicas``) may be."""
+    """Return the size that the new ReplicaSet may have. It now has ``new_replicas``, and all ReplicaSets have ``all_replicas``."""
     desired = replicas_of(deployment)
     if not is_rolling(deployment):
         return desired
-    room = desired + fenceposts(deployment)[0] - all_replicas
-    return new_replicas if room <= 0 else new_replicas + min(room, desired - new_replicas)
+    max_surge, _ = fenceposts(deployment)
+    headroom = desired + max_surge - all_replicas
+    return new_replicas if headroom <= 0 else new_replicas + min(headroom, desired - new_replicas)
 
 
 def step(rollout: Rollout) -> list[Intent]:
-    """The next step of a rolling update; nothing when there is none to take now."""
+    """Return the actions for the next step of a rolling update, or an empty list if no step is possible now."""
     if rollout.new is None:
         return []
     return _resize_new(rollout, rollout.new) or (_shrink_old(rollout, rollout.new) if rollout.old else [])
@@ -43,7 +45,7 @@ def _resize_new(rollout: Rollout, new: Object) -> list[Intent]:
     if size == desired:
         return []
     target = desired if size > desired else new_size(rollout.deployment, spec_sum(rollout.all), size)
-    return resize_intents(rollout.deployment, new, target)
+    return resize_if_changed(rollout.deployment, new, target)
 
 
 def _shrink_old(rollout: Rollout, new: Object) -> list[Intent]:
@@ -65,7 +67,7 @@ def _shrink_unhealthy(rollout: Rollout, old: list[Object], count_max: int) -> li
         size = replicas_of(replica_set)
         count = min(count_max, size - status_of(replica_set, "availableReplicas"))
         if count > 0:
-            intents += resize_intents(rollout.deployment, replica_set, size - count)
+            intents += resize_if_changed(rollout.deployment, replica_set, size - count)
             count_max -= count
     return intents
 
@@ -75,12 +77,12 @@ def _shrink_healthy(rollout: Rollout, old: list[Object], available_min: int) -> 
     intents: list[Intent] = []
     # The status may lag behind a scale-down, so available replicas are capped at spec.replicas. Upstream trusts the status, and so counts
     # the same Pods twice if a new Pod becomes available before the old ReplicaSet has updated its status.
-    counted = (*old, rollout.new) if rollout.new else old
-    surplus = sum(min(status_of(each, "availableReplicas"), replicas_of(each)) for each in counted) - available_min
+    replica_sets = (*old, rollout.new) if rollout.new else old
+    surplus = sum(min(status_of(each, "availableReplicas"), replicas_of(each)) for each in replica_sets) - available_min
     for replica_set in old:
         count = min(replicas_of(replica_set), surplus)
         if count <= 0:
             break
-        intents += resize_intents(rollout.deployment, replica_set, replicas_of(replica_set) - count)
+        intents += resize_if_changed(rollout.deployment, replica_set, replicas_of(replica_set) - count)
         surplus -= count
     return intents

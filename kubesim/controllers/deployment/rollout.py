@@ -13,7 +13,7 @@ from kubesim.types import Object
 
 DEPLOYMENTS, REPLICA_SETS = "deployments.apps", "replicasets.apps"
 HASH_LABEL = "pod-template-hash"
-NO_LIMIT = 2**31 - 1  # progressDeadlineSeconds and revisionHistoryLimit: this value means none
+NO_LIMIT = 2**31 - 1  # progressDeadlineSeconds and revisionHistoryLimit: this value means "no limit"
 
 
 class Rollout(NamedTuple):
@@ -37,7 +37,7 @@ def replicas_of(obj: Object) -> int:
 
 
 def status_of(obj: Object, field: str) -> int:
-    """A count in the status; absent is 0."""
+    """Return a count from an object's status, or 0 if it is absent."""
     return int((obj.get("status") or {}).get(field) or 0)
 
 
@@ -62,15 +62,18 @@ def is_rolling(deployment: Object) -> bool:
 
 
 def scaled_value(value: Any, total: int, round_up: bool) -> int:
-    """An int as it is, a percentage of ``total`` rounded up or down."""
+    """Resolve an IntOrString: return an int unchanged, or a percentage of ``total`` rounded up or down."""
     if isinstance(value, str):
-        part = int(value.removesuffix("%")) * total
-        return -(-part // 100) if round_up else part // 100
+        hundredths = int(value.removesuffix("%")) * total
+        return -(-hundredths // 100) if round_up else hundredths // 100
     return int(value or 0)
 
 
 def fenceposts(deployment: Object) -> tuple[int, int]:
-    """(maxSurge, maxUnavailable) as numbers: surge rounds up, unavailable down, and both 0 becomes one unavailable."""
+    """Return (maxSurge, maxUnavailable) as Pod counts, like upstream's ResolveFenceposts.
+
+    maxSurge rounds up and maxUnavailable rounds down. If both are 0, maxUnavailable becomes 1.
+    """
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
     return _fenceposts(rolling.get("maxSurge", 0), rolling.get("maxUnavailable", 0), replicas_of(deployment))
 
@@ -83,12 +86,12 @@ def _fenceposts(surge_max: int | str, unavailable_max: int | str, desired: int) 
 
 
 def max_surge(deployment: Object) -> int:
-    """Pods above the desired number; 0 unless rolling."""
+    """Return how many Pods may exist above the desired number, or 0 unless the strategy is RollingUpdate."""
     return fenceposts(deployment)[0] if is_rolling(deployment) else 0
 
 
 def max_unavailable(deployment: Object) -> int:
-    """Pods below the desired number, at most all of them; 0 unless rolling."""
+    """Return how many of the desired Pods may be unavailable, or 0 unless the strategy is RollingUpdate."""
     desired = replicas_of(deployment)
     if not is_rolling(deployment) or desired == 0:
         return 0
@@ -96,7 +99,7 @@ def max_unavailable(deployment: Object) -> int:
 
 
 def progress_deadline_seconds(deployment: Object) -> int | None:
-    """The progress deadline, None without one."""
+    """Return the progress deadline, or None if the Deployment has none."""
     seconds = deployment["spec"].get("progressDeadlineSeconds")
     return None if seconds is None or seconds == NO_LIMIT else int(seconds)
 
@@ -116,7 +119,7 @@ _without_hash: IdentityMemo[Object] = IdentityMemo(_metadata_without_hash)
 
 
 def find_new(deployment: Object, replica_sets: Iterable[Object]) -> Object | None:
-    """The oldest ReplicaSet with the Deployment's template, or None."""
+    """Return the oldest ReplicaSet that has the Deployment's template, or None."""
     template = deployment["spec"]["template"]
     oldest = None
     for replica_set in replica_sets:

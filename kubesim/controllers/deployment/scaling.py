@@ -1,9 +1,13 @@
-"""Scaling the ReplicaSets of a Deployment: one of them, or all in proportion while a rollout is under way.
+"""Scales the ReplicaSets of a Deployment: the only active one, or all of them in proportion while a rollout is under way.
 
-    fraction = round(replicas of the ReplicaSet x (desired + surge) / max-replicas annotation) - replicas of the ReplicaSet
+In proportional scaling, each ReplicaSet changes by
 
-rounded half away from zero; what rounding leaves over goes to the first in the order (largest; newest on the way up, oldest on the way
-down). Upstream: pkg/controller/deployment/sync.go (scale, scaleReplicaSet), util (GetReplicaSetProportion, getReplicaSetFraction).
+    round(its replicas x (desired + maxSurge) / its max-replicas annotation) - its replicas
+
+where halves round away from zero. The rounding remainder goes to the largest ReplicaSet. Among equally large ones, that is the newest when
+scaling up and the oldest when scaling down.
+
+Upstream: pkg/controller/deployment/sync.go (scale, scaleReplicaSet), util (GetReplicaSetProportion, getReplicaSetFraction).
 """
 
 from collections.abc import Sequence
@@ -25,25 +29,25 @@ from kubesim.controllers.deployment.rollout import (
 from kubesim.types import Object
 
 
-def scale_intents(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:
+def scale_replica_set(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:
     """Update a ReplicaSet's size and replicas annotations if either differs. A size change records an Event on the Deployment."""
-    wanted = replicas_annotations(deployment)
-    known = annotations_of(replica_set)
-    before = replicas_of(replica_set)
-    if before == replicas and all(known.get(key) == value for key, value in wanted.items()):
+    desired_annotations = replicas_annotations(deployment)
+    annotations = annotations_of(replica_set)
+    old_size = replicas_of(replica_set)
+    if old_size == replicas and all(annotations.get(key) == value for key, value in desired_annotations.items()):
         return []
-    scaled = with_annotations(replica_set, {**known, **wanted})
+    scaled = with_annotations(replica_set, {**annotations, **desired_annotations})
     intents: list[Intent] = [update(REPLICA_SETS, {**scaled, "spec": {**replica_set["spec"], "replicas": replicas}})]
-    if before != replicas:
-        direction = "up" if replicas > before else "down"
-        message = f"Scaled {direction} replica set {replica_set['metadata']['name']} from {before} to {replicas}"
+    if old_size != replicas:
+        direction = "up" if replicas > old_size else "down"
+        message = f"Scaled {direction} replica set {replica_set['metadata']['name']} from {old_size} to {replicas}"
         intents.append(EventIntent(deployment, "Normal", "ScalingReplicaSet", message))
     return intents
 
 
-def resize_intents(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:
-    """Write a size if it differs."""
-    return scale_intents(deployment, replica_set, replicas) if replicas_of(replica_set) != replicas else []
+def resize_if_changed(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:
+    """Like ``scale_replica_set``, but do nothing if the size is unchanged, even if the annotations are out of date."""
+    return scale_replica_set(deployment, replica_set, replicas) if replicas_of(replica_set) != replicas else []
 
 
 def is_scaling_event(rollout: Rollout) -> bool:
@@ -59,19 +63,19 @@ def scale(rollout: Rollout) -> list[Intent]:
     """Resize the ReplicaSets after a change of ``spec.replicas``, or while the Deployment is paused."""
     deployment = rollout.deployment
     desired = replicas_of(deployment)
-    only = _active_or_latest(rollout)
-    if only is not None:
-        return resize_intents(deployment, only, desired)
+    only_replica_set = _active_or_latest(rollout)
+    if only_replica_set is not None:
+        return resize_if_changed(deployment, only_replica_set, desired)
     if _is_saturated(deployment, rollout.new):
-        return [intent for old in active(rollout.old) for intent in resize_intents(deployment, old, 0)]
+        return [intent for old in active(rollout.old) for intent in resize_if_changed(deployment, old, 0)]
     if not is_rolling(deployment):
         return []
     sizes = proportional_sizes(deployment, active(rollout.all))
-    return [intent for replica_set, size in sizes for intent in scale_intents(deployment, replica_set, size)]
+    return [intent for replica_set, size in sizes for intent in scale_replica_set(deployment, replica_set, size)]
 
 
 def proportional_sizes(deployment: Object, replica_sets: Sequence[Object]) -> list[tuple[Object, int]]:
-    """The sizes of the active ReplicaSets whose sum is the desired replicas with surge, in the order they are written. O(n log n)."""
+    """Return (ReplicaSet, new size) pairs that sum to the desired replicas plus maxSurge, in the order to write them. O(n log n)."""
     desired = replicas_of(deployment)
     allowed = desired + max_surge(deployment) if desired > 0 else 0
     to_add = allowed - spec_sum(replica_sets)
@@ -89,6 +93,7 @@ def proportional_sizes(deployment: Object, replica_sets: Sequence[Object]) -> li
 
 
 def _proportion(deployment: Object, replica_set: Object, to_add: int, added: int) -> int:
+    """Return a ReplicaSet's share of the ``to_add`` replicas, of which ``added`` are assigned already. It is negative when shrinking."""
     if replicas_of(replica_set) == 0 or to_add in (0, added):
         return 0
     fraction = _fraction(deployment, replica_set)
@@ -97,23 +102,27 @@ def _proportion(deployment: Object, replica_set: Object, to_add: int, added: int
 
 
 def _fraction(deployment: Object, replica_set: Object) -> int:
+    """Return a ReplicaSet's change in size, by the formula in the module docstring."""
     size = replicas_of(replica_set)
     if replicas_of(deployment) == 0:
         return -size
-    before = int_annotation(replica_set, MAX) or status_of(deployment, "replicas")
-    if before == 0:
+    old_max_replicas = int_annotation(replica_set, MAX) or status_of(deployment, "replicas")
+    if old_max_replicas == 0:
         return 0
-    wanted = size * (replicas_of(deployment) + max_surge(deployment))
-    return (2 * wanted + before) // (2 * before) - size
+    numerator = size * (replicas_of(deployment) + max_surge(deployment))
+    return (2 * numerator + old_max_replicas) // (2 * old_max_replicas) - size  # the quotient, rounded to the nearest integer
 
 
 def _active_or_latest(rollout: Rollout) -> Object | None:
-    """The only active ReplicaSet; without any, the new one, or else the youngest. None when several are active, or none exists."""
-    found = active(rollout.all)
-    if len(found) > 1:
+    """Return the only active ReplicaSet or, if none is active, the new or else the youngest one.
+
+    Return None if several are active, or if the Deployment has no ReplicaSet.
+    """
+    active_sets = active(rollout.all)
+    if len(active_sets) > 1:
         return None
-    if found:
-        return found[0]
+    if active_sets:
+        return active_sets[0]
     return rollout.new or (max(rollout.old, key=by_age) if rollout.old else None)
 
 
@@ -122,5 +131,5 @@ def _is_saturated(deployment: Object, replica_set: Object | None) -> bool:
     if replica_set is None:
         return False
     desired = replicas_of(deployment)
-    told = int_annotation(replica_set, "deployment.kubernetes.io/desired-replicas")
-    return replicas_of(replica_set) == desired and told == desired and status_of(replica_set, "availableReplicas") == desired
+    annotated_replicas = int_annotation(replica_set, "deployment.kubernetes.io/desired-replicas")
+    return replicas_of(replica_set) == desired and annotated_replicas == desired and status_of(replica_set, "availableReplicas") == desired

@@ -3,8 +3,9 @@
 ``usage.py`` supplies Pod metrics, ``replicas.py`` computes a replica count per metric, and ``behaviour.py`` stabilizes and limits the
 largest count.
 
-Upstream evaluates each HPA in full every 15 s. Here a full ``Evaluation`` runs after the Pods, the target or the HPA change. In between
-only the simulated demand can change, and ``Steady`` uses the last evaluation's sums to decide whether another is needed.
+Upstream evaluates each HPA in full every 15 s. Here a full ``Evaluation`` runs after the Pods, the target or the HPA change. In between,
+only the simulated load on the Pods can change. A ``Steady`` keeps the last evaluation's sums over the Pods, and uses them to
+decide cheaply whether a new full evaluation is needed.
 
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
 """
@@ -16,7 +17,7 @@ from kubesim.api.selector_index import SelectorIndex
 from kubesim.client.informer import IndexFunction, looks_at, only_while_any
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import PERIOD_NS, History
-from kubesim.controllers.horizontal_pod_autoscaler.evaluation import AMBIGUOUS, RESOURCE, SCALED, Evaluation
+from kubesim.controllers.horizontal_pod_autoscaler.evaluation import AMBIGUOUS, RESOURCE, SCALABLE_RESOURCES, Evaluation
 from kubesim.controllers.horizontal_pod_autoscaler.steady import Steady
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
 from kubesim.types import Object
@@ -30,7 +31,7 @@ def by_target(autoscaler: Object) -> tuple[str, ...]:
 
 
 @looks_at("status.conditions")
-def rivalled(autoscaler: Object) -> tuple[str, ...]:
+def namespace_if_ambiguous(autoscaler: Object) -> tuple[str, ...]:
     """Index function: the namespace of an HPA whose status reports AmbiguousSelector."""
     conditions = (autoscaler.get("status") or {}).get("conditions") or ()
     return (autoscaler["metadata"]["namespace"],) if any(condition.get("reason") == AMBIGUOUS for condition in conditions) else ()
@@ -39,7 +40,7 @@ def rivalled(autoscaler: Object) -> tuple[str, ...]:
 @only_while_any(RESOURCE)
 @looks_at("spec")
 def target_to_autoscalers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The autoscalers of a workload whose size or selector has changed."""
+    """Enqueue the HPAs of a workload that was added or deleted, or whose replicas or selector changed."""
     obj = new if new is not None else old
     if obj is None or (old and new and all(old["spec"].get(field) == new["spec"].get(field) for field in ("replicas", "selector"))):
         return ()
@@ -54,7 +55,7 @@ class HorizontalController(ControllerBase):
     resource = RESOURCE
     dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {}
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": rivalled}}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": namespace_if_ambiguous}}
     late_ns = PERIOD_NS
 
     def __init__(self) -> None:
@@ -62,19 +63,26 @@ class HorizontalController(ControllerBase):
         self.steady: dict[str, Steady] = {}  # by HPA key; dropped when one of its Pods changes
         self.histories: dict[str, History] = {}
         self.targets: SelectorIndex[str] = SelectorIndex()  # HPA key -> its target's selector, once metrics were fetched
-        self.late_watches = {RESOURCE: self._on_autoscaler, **dict.fromkeys(SCALED, target_to_autoscalers), "pods": self._on_pod}
+        self.late_watches = {
+            RESOURCE: self._on_autoscaler,
+            **dict.fromkeys(SCALABLE_RESOURCES, target_to_autoscalers),
+            "pods": self._on_pod,
+        }
 
     def read_from(self, usage: Usage, queue: Callable[[str], object]) -> None:
         """Set the metrics source. ``queue`` enqueues a key after one sync period."""
 
         def on_change(pod: Object | None) -> None:
-            for key in self._unsettled(list(self.histories) if pod is None else self.selecting([pod])) if self.histories else ():
+            if not self.histories:
+                return
+            keys = list(self.histories) if pod is None else self.selecting([pod])
+            for key in self._invalidate(keys):
                 queue(key)
 
         self.usage, usage.listener = usage, on_change
 
-    def _unsettled(self, keys: list[str]) -> list[str]:
-        """Make the next evaluation of these autoscalers a full one."""
+    def _invalidate(self, keys: list[str]) -> list[str]:
+        """Make the next evaluation of these HPAs a full one. Return ``keys``."""
         for key in keys:
             self.steady.pop(key, None)
         return keys
@@ -87,32 +95,42 @@ class HorizontalController(ControllerBase):
             self.steady.pop(key, None)
             self.targets.remove(key)
             return DONE
-        if key in self.histories and (left_ns := self.histories[key].now_ns + PERIOD_NS - now_ns) > 0:
-            return Result((), left_ns, key in self.steady and self.steady[key].is_idle)
-        if key in self.steady and (result := self.steady[key].result(autoscaler, view, now_ns)) is not None:
-            return result
+        steady_state = self.steady.get(key)
+        if key in self.histories:
+            left_ns = self.histories[key].now_ns + PERIOD_NS - now_ns
+            if left_ns > 0:
+                return Result((), left_ns, is_standing=steady_state is not None and steady_state.is_idle)
+        if steady_state is not None:
+            result = steady_state.result(autoscaler, view, now_ns)
+            if result is not None:
+                return result
         self.steady.pop(key, None)
         return Evaluation(self, key, autoscaler, view, now_ns).result()
 
     def selecting(self, pods: Iterable[Object]) -> list[str]:
         """The keys of the autoscalers whose targets select one of these Pods."""
-        different = {id(labels_of(pod)): pod for pod in pods}.values()  # Pods of one template share a labels object
-        return list({key: None for pod in different for key in self.targets.selecting(pod["metadata"]["namespace"], labels_of(pod))})
+        one_per_label_set = {id(labels_of(pod)): pod for pod in pods}.values()  # Pods of one template share a labels object
+        return list(
+            {key: None for pod in one_per_label_set for key in self.targets.selecting(pod["metadata"]["namespace"], labels_of(pod))}
+        )
 
     def _on_autoscaler(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """Enqueue an HPA. If it was deleted or its target or ambiguity changed, also enqueue HPAs that may select the same Pods."""
-        (own,) = own_key(view, old, new)
-        selector, namespace = self.targets.selectors.get(own), own.partition("/")[0]
-        if selector is None or (old and new and by_target(old) == by_target(new) and rivalled(old) == rivalled(new)):
-            return (own,)
-        rivals = self.selecting(view.selected("pods", namespace, selector).values())
-        return self._unsettled([own, *rivals, *view.indexed(RESOURCE, "rivalled", namespace)])
+        (key,) = own_key(view, old, new)
+        selector = self.targets.selectors.get(key)
+        namespace = key.partition("/")[0]
+        if selector is None or (
+            old and new and by_target(old) == by_target(new) and namespace_if_ambiguous(old) == namespace_if_ambiguous(new)
+        ):
+            return (key,)
+        overlapping = self.selecting(view.selected("pods", namespace, selector).values())
+        return self._invalidate([key, *overlapping, *view.indexed(RESOURCE, "rivalled", namespace)])
 
     @only_while_any(RESOURCE)
     @looks_at("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """Enqueue the HPAs that select a changed Pod, for a full evaluation."""
-        return self._unsettled(self.selecting(filter(None, (old, new))))
+        return self._invalidate(self.selecting(filter(None, (old, new))))
 
 
 CONTROLLER = HorizontalController

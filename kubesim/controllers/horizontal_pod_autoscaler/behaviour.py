@@ -30,81 +30,91 @@ MESSAGES = {
 
 
 def tolerances(spec: Object) -> tuple[float, float]:
-    """The ratios of usage and target between which the autoscaler does not act."""
-    down, up = (quantity.parse(quantity.as_text(_rules(spec, way).get("tolerance", TOLERANCE))).nanos / quantity.NANO for way in (DOWN, UP))
-    return 1 - down, 1 + up
+    """Return the lowest and highest ratio of usage to target at which the HPA does not scale."""
+    return 1 - _tolerance(spec, DOWN), 1 + _tolerance(spec, UP)
 
 
-def _rules(spec: Object, way: str) -> Object:
-    return (spec.get("behavior") or {}).get(way) or {}
+def _tolerance(spec: Object, direction: str) -> float:
+    text = quantity.as_text(_rules(spec, direction).get("tolerance", TOLERANCE))
+    return quantity.parse(text).nanos / quantity.NANO
+
+
+def _rules(spec: Object, direction: str) -> Object:
+    return (spec.get("behavior") or {}).get(direction) or {}
 
 
 class History:
     """An HPA's recent recommendations and scale events. The initial replica count is its first recommendation."""
 
-    __slots__ = ("_changes", "_recommended", "_stands", "now_ns")
+    __slots__ = ("_has_recommendation", "_recommendations", "_scale_events", "now_ns")
 
     def __init__(self, current: int, now_ns: int) -> None:
         self.now_ns = now_ns  # time of the last evaluation
-        self._recommended = [(now_ns, current)]
-        self._stands = False  # whether the last evaluation made a recommendation
-        self._changes: list[tuple[int, int]] = []  # when, and by how many
+        self._recommendations = [(now_ns, current)]  # (time, replicas) of each recommendation
+        self._has_recommendation = False  # whether the last evaluation made a recommendation
+        self._scale_events: list[tuple[int, int]] = []  # (time, change in replicas) of each scale event
 
-    def look(self, now_ns: int) -> None:
+    def begin_evaluation(self, now_ns: int) -> None:
         """Start an evaluation. Syncs skipped since the last one, because nothing changed, count as repeating its recommendation."""
-        if self._stands:
-            self._recommended[-1] = (now_ns - PERIOD_NS, self._recommended[-1][1])
-        self.now_ns, self._stands = now_ns, False
+        if self._has_recommendation:
+            self._recommendations[-1] = (now_ns - PERIOD_NS, self._recommendations[-1][1])
+        self.now_ns, self._has_recommendation = now_ns, False
 
-    def scaled(self, change: int) -> None:
+    def record_scale_event(self, change: int) -> None:
         """Record a scale event of ``change`` replicas."""
-        self._changes = [*self._recent(self._changes, PERIOD_SECONDS_MAX), (self.now_ns, change)]
+        self._scale_events = [*self._recent(self._scale_events, PERIOD_SECONDS_MAX), (self.now_ns, change)]
 
-    def stabilized(self, spec: Object, current: int, wanted: int) -> tuple[int, str]:
+    def stabilize(self, spec: Object, current: int, proposed: int) -> tuple[int, str]:
         """Record a recommendation. Return the stabilized count and the reason for the AbleToScale condition."""
-        self._stands = True
-        recommended = self._recommended
-        if recommended and recommended[-1][1] == wanted:  # of equal ones in a row, only the last matters to a window
-            recommended.pop()
-        lowest = highest = wanted
-        if recommended:
+        self._has_recommendation = True
+        recommendations = self._recommendations
+        if recommendations and recommendations[-1][1] == proposed:  # of consecutive equal recommendations, only the last matters
+            recommendations.pop()
+        lowest = highest = proposed
+        if recommendations:
             up_ns = self.now_ns - _rules(spec, UP).get("stabilizationWindowSeconds", 0) * SECOND
             down_ns = self.now_ns - _rules(spec, DOWN).get("stabilizationWindowSeconds", DOWN_WINDOW_SECONDS) * SECOND
-            recommended[:] = [entry for entry in recommended if entry[0] > min(up_ns, down_ns)]
-            lowest = min([wanted, *(count for time_ns, count in recommended if time_ns > up_ns)])
-            highest = max([wanted, *(count for time_ns, count in recommended if time_ns > down_ns)])
-        recommended.append((self.now_ns, wanted))
+            recommendations[:] = [entry for entry in recommendations if entry[0] > min(up_ns, down_ns)]
+            lowest = min([proposed, *(count for time_ns, count in recommendations if time_ns > up_ns)])
+            highest = max([proposed, *(count for time_ns, count in recommendations if time_ns > down_ns)])
+        recommendations.append((self.now_ns, proposed))
         stable = min(max(current, lowest), highest) if spec.get("behavior") else highest
-        return stable, "ReadyForNewScale" if stable == wanted else "ScaleUpStabilized" if stable < wanted else "ScaleDownStabilized"
+        if stable == proposed:
+            return stable, "ReadyForNewScale"
+        return stable, ("ScaleUpStabilized" if stable < proposed else "ScaleDownStabilized")
 
-    def limited(self, spec: Object, current: int, wanted: int) -> tuple[int, str]:
+    def apply_limits(self, spec: Object, current: int, proposed: int) -> tuple[int, str]:
         """Apply the rate limits and replica bounds. Return the count and the reason for the ScalingLimited condition."""
-        low, high = spec.get("minReplicas") or 1, spec["maxReplicas"]
+        min_replicas, max_replicas = spec.get("minReplicas") or 1, spec["maxReplicas"]
         if spec.get("behavior"):
-            least, most = self._farthest(_rules(spec, DOWN), current, -1), self._farthest(_rules(spec, UP), current, 1)
+            rate_min, rate_max = self._rate_limit(_rules(spec, DOWN), current, -1), self._rate_limit(_rules(spec, UP), current, 1)
         else:
-            least, most = 0, max(2 * current, 4)
-        if wanted > min(most, high):
-            return (most, "ScaleUpLimit") if most < high else (high, "TooManyReplicas")
-        if wanted < max(least, low):
-            return (least, "ScaleDownLimit") if least > low else (low, "TooFewReplicas")
-        return wanted, "DesiredWithinRange"
+            rate_min, rate_max = 0, max(2 * current, 4)
+        if proposed > min(rate_max, max_replicas):
+            return (rate_max, "ScaleUpLimit") if rate_max < max_replicas else (max_replicas, "TooManyReplicas")
+        if proposed < max(rate_min, min_replicas):
+            return (rate_min, "ScaleDownLimit") if rate_min > min_replicas else (min_replicas, "TooFewReplicas")
+        return proposed, "DesiredWithinRange"
 
-    def counts_changes(self, spec: Object) -> bool:
+    def has_recent_scale_events(self, spec: Object) -> bool:
         """Whether a scale event is still within a policy's period, so that the limit will change with time."""
-        policies = [policy for way in (UP, DOWN) for policy in _rules(spec, way).get("policies", ())]
-        return any(self._recent(self._changes, policy["periodSeconds"]) for policy in policies)
+        policies = [policy for direction in (UP, DOWN) for policy in _rules(spec, direction).get("policies", ())]
+        return any(self._recent(self._scale_events, policy["periodSeconds"]) for policy in policies)
 
-    def _farthest(self, rules: Object, current: int, sign: int) -> int:
-        """Return the furthest replica count that one direction's policies allow now."""
+    def _rate_limit(self, rules: Object, current: int, sign: int) -> int:
+        """Return the furthest replica count that one direction's policies allow now. ``sign`` is 1 for up and -1 for down."""
         if rules["selectPolicy"] == "Disabled":
             return current
-        steps = [sign * (self._allowed(policy, current, sign) - current) for policy in rules["policies"]]
+        steps = [sign * (self._policy_limit(policy, current, sign) - current) for policy in rules["policies"]]
         return current + sign * max(0, min(steps) if rules["selectPolicy"] == "Min" else max(steps))
 
-    def _allowed(self, policy: Object, current: int, sign: int) -> int:
-        """From the size at the start of the period: ± Pods, or × (1 ± percent / 100) in float64, rounded away from it."""
-        start = current - sum(change for _, change in self._recent(self._changes, policy["periodSeconds"]))
+    def _policy_limit(self, policy: Object, current: int, sign: int) -> int:
+        """Return the replica count that one policy allows, starting from the count at the beginning of the policy's period.
+
+        A Pods policy adds or subtracts its value. A Percent policy multiplies by (1 ± value / 100) in float64 and rounds away from the
+        start.
+        """
+        start = current - sum(change for _, change in self._recent(self._scale_events, policy["periodSeconds"]))
         step: int = sign * policy["value"]
         if policy["type"] == "Pods":
             return start + step

@@ -1,4 +1,7 @@
-"""One full evaluation of a HorizontalPodAutoscaler: its metrics, the new scale, and its status."""
+"""One full evaluation of a HorizontalPodAutoscaler (HPA): computes its metrics, the new scale and its status.
+
+The HPA controller creates an ``Evaluation`` whenever the sums cached from the last one (``steady.py``) cannot decide.
+"""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
@@ -10,15 +13,22 @@ from kubesim.api.selectors import Selector, as_go_prints, from_labels, from_obje
 from kubesim.apiserver.requests import Request, update
 from kubesim.controllers.contract import Burst, EventIntent, Intent, Result, View
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, tolerances
-from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import field_of, first_words, kind_of, no_usage, not_served, source_of
+from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import (
+    custom_metric_error,
+    error_prefix,
+    field_of,
+    measure_of,
+    resource_metric_error,
+    source_of,
+)
 from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
     Estimate,
     NoMetric,
     PodsEstimate,
     Samples,
     TotalEstimate,
-    counts_later,
-    lasting_containers,
+    containers_and_sidecars,
+    cpu_sample_counts_later,
 )
 from kubesim.controllers.horizontal_pod_autoscaler.steady import Steady
 from kubesim.controllers.owned_pods import ENDED
@@ -29,7 +39,7 @@ if TYPE_CHECKING:
     from kubesim.controllers.horizontal_pod_autoscaler import HorizontalController
 
 RESOURCE = "horizontalpodautoscalers.autoscaling"
-SCALED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
+SCALABLE_RESOURCES = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
 RESOURCE_METRICS = ("Resource", "ContainerResource")
 AMBIGUOUS = "AmbiguousSelector"
 UNKNOWN: Object = {"type": ""}  # the status entry of an unavailable metric
@@ -57,162 +67,183 @@ class Evaluation:
         self.status: Object = {**(autoscaler.get("status") or {})}
         self.conditions: Sequence[Object] = self.status.get("conditions") or []
         self.intents: list[Intent] = []
-        self.is_moving = False  # a window, a policy or a usage curve may change the result by time alone
-        self.varies = controller.usage.varies(autoscaler["metadata"]["namespace"])
-        self.steady: Steady | None = None
+        # Whether a stabilization window, a scaling policy or a Pod's usage curve can change the result as time passes.
+        self.depends_on_time = False
+        self.load_varies = controller.usage.varies(autoscaler["metadata"]["namespace"])  # whether the simulated load changes with time
+        self.steady: Steady | None = None  # the sums to cache if this evaluation does not rescale
 
     def result(self) -> Result:
-        """The rescale if there is one, and the status."""
+        """Run the evaluation and return its actions: the scale update, if any, and the status update."""
         reference = self.spec["scaleTargetRef"]
         target = self._target(reference)
         if target is None:
-            return Result(self.without_target(reference))
-        self.condition("AbleToScale", "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale")
+            return Result(self.handle_missing_target(reference))
+        self.put_condition("AbleToScale", "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale")
         current = target["spec"].get("replicas", 1)
         self.history = self.controller.histories.setdefault(self.key, History(current, self.now_ns))
-        self.history.look(self.now_ns)
+        self.history.begin_evaluation(self.now_ns)
         self.status |= {"currentReplicas": current, "currentMetrics": None}  # refilled if this evaluation fetches metrics
-        low, high = self.spec.get("minReplicas") or 1, self.spec["maxReplicas"]
+        min_replicas, max_replicas = self.spec.get("minReplicas") or 1, self.spec["maxReplicas"]
         reason = ""
         if current == 0:
             desired = 0
-            self.condition("ScalingActive", "False", "ScalingDisabled", "scaling is disabled since the replica count of the target is zero")
-        elif current > high:
-            desired, reason = high, "Current number of replicas above Spec.MaxReplicas"
-        elif current < low:
-            desired, reason = low, "Current number of replicas below Spec.MinReplicas"
+            self.put_condition(
+                "ScalingActive", "False", "ScalingDisabled", "scaling is disabled since the replica count of the target is zero"
+            )
+        elif current > max_replicas:
+            desired, reason = max_replicas, "Current number of replicas above Spec.MaxReplicas"
+        elif current < min_replicas:
+            desired, reason = min_replicas, "Current number of replicas below Spec.MinReplicas"
         else:
             proposed = self.propose(target, current)
             if proposed is None:
                 self.status["desiredReplicas"] = self.status.get("desiredReplicas", 0)
-                return self.unchanged()
+                return self.result_without_rescale()
             desired, reason = proposed
         self.status["desiredReplicas"] = desired
         if desired == current:
-            return self.unchanged()
+            return self.result_without_rescale()
         self.intents.append(self.rescale(target, current, desired, reason))
         return Result(self.intents, PERIOD_NS)
 
-    def unchanged(self) -> Result:
+    def result_without_rescale(self) -> Result:
         """Return the result of an evaluation that does not rescale the target."""
         if self.steady is not None:
             self.controller.steady[self.key] = self.steady
-        return Result([*self.intents, *self.written()], PERIOD_NS if self.is_moving or self.varies else None, not self.is_moving)
+        requeue_ns = PERIOD_NS if self.depends_on_time or self.load_varies else None
+        return Result([*self.intents, *self.status_update()], requeue_ns, is_standing=not self.depends_on_time)
 
     def _target(self, reference: Object) -> Object | None:
         namespace = self.autoscaler["metadata"]["namespace"]
         kind = KINDS.find_gvk(reference["apiVersion"], reference["kind"]) if reference.get("apiVersion") else None
-        if kind is None or kind.resource not in SCALED:
+        if kind is None or kind.resource not in SCALABLE_RESOURCES:
             return None
         self.resource = kind.resource
         return self.view.get(kind.resource, f"{namespace}/{reference['name']}")
 
-    def without_target(self, reference: Object) -> Sequence[Intent]:
+    def handle_missing_target(self, reference: Object) -> Sequence[Intent]:
         """Handle a target that is not in the cache: GET its scale subresource and report the error."""
         kind = KINDS.find_gvk(reference.get("apiVersion", ""), reference["kind"])
         if kind is None:
             group = reference.get("apiVersion", "").rpartition("/")[0]
-            return self.unscaled(f'no matches for kind "{reference["kind"]}" in group "{group}"')
+            return self.report_get_scale_failure(f'no matches for kind "{reference["kind"]}" in group "{group}"')
         request = Request("get", kind.resource, self.autoscaler["metadata"]["namespace"], reference["name"], subresource="scale")
-        return [Burst([request], on_failure=lambda error: self.unscaled(error.message), expected=("NotFound",))]
+        return [Burst([request], on_failure=lambda error: self.report_get_scale_failure(error.message), expected=("NotFound",))]
 
-    def unscaled(self, why: str) -> Sequence[Intent]:
+    def report_get_scale_failure(self, error_message: str) -> Sequence[Intent]:
         """Report FailedGetScale in a condition and an Event."""
-        self.condition("AbleToScale", "False", "FailedGetScale", f"the HPA controller was unable to get the target's current scale: {why}")
-        return [EventIntent(self.autoscaler, "Warning", "FailedGetScale", why), *self.written()]
+        self.put_condition(
+            "AbleToScale", "False", "FailedGetScale", f"the HPA controller was unable to get the target's current scale: {error_message}"
+        )
+        return [EventIntent(self.autoscaler, "Warning", "FailedGetScale", error_message), *self.status_update()]
 
     # -- metrics --
 
     def propose(self, target: Object, current: int) -> tuple[int, str] | None:
         """Return the desired replicas and the rescale reason, or None if the metrics do not allow a decision."""
         selector = target["spec"].get("selector") or {}
-        matches: Selector = from_object(selector) if "matchLabels" in selector or "matchExpressions" in selector else from_labels(selector)
-        pods = list(self.view.selected("pods", target["metadata"]["namespace"], matches).values())
-        if self.is_ambiguous(matches, pods):
+        pod_selector: Selector = (
+            from_object(selector) if "matchLabels" in selector or "matchExpressions" in selector else from_labels(selector)
+        )
+        pods = list(self.view.selected("pods", target["metadata"]["namespace"], pod_selector).values())
+        if self.is_ambiguous(pod_selector, pods):
             return None
         usage, now_ns = self.controller.usage, self.now_ns
-        self.is_moving = any(usage.changes_later(pod, now_ns) or counts_later(pod, now_ns) for pod in pods if not _has_ended(pod))
-        proposals = [(metric, self.by_metric(metric, pods, target)) for metric in self.spec.get("metrics") or ()]
-        good = [(metric, found) for metric, found in proposals if not found.error]
-        self.status["currentMetrics"] = [found.current for _, found in proposals] or None
-        failed = [(metric, f"FailedGet{metric['type']}Metric", found.error) for metric, found in proposals if found.error]
+        self.depends_on_time = any(
+            usage.changes_later(pod, now_ns) or cpu_sample_counts_later(pod, now_ns) for pod in pods if not _has_ended(pod)
+        )
+        proposals = [(metric, self.propose_for_metric(metric, pods, target)) for metric in self.spec.get("metrics") or ()]
+        valid = [(metric, proposal) for metric, proposal in proposals if not proposal.error]
+        self.status["currentMetrics"] = [proposal.current for _, proposal in proposals] or None
+        failed = [(metric, f"FailedGet{metric['type']}Metric", proposal.error) for metric, proposal in proposals if proposal.error]
         self.intents += [EventIntent(self.autoscaler, "Warning", reason, error) for _, reason, error in failed]
-        best = max(good, key=lambda each: each[1].replicas, default=None)
-        if best is None or (failed and best[1].replicas < current):
-            metric, reason, bad = failed[0]
-            text = f"the HPA was unable to compute the replica count: {bad}"
-            self.condition("ScalingActive", "False", reason, text)
+        best = max(valid, key=lambda each: each[1].replicas, default=None)
+        if best is None or (failed and best[1].replicas < current):  # never scale down while a metric is unavailable
+            metric, reason, first_error = failed[0]
+            text = f"the HPA was unable to compute the replica count: {first_error}"
+            self.put_condition("ScalingActive", "False", reason, text)
             count = f"{len(failed)} invalid out of {len(proposals)}"
-            text = f"invalid metrics ({count}), first error is: {first_words(metric)}: {bad}"
+            text = f"invalid metrics ({count}), first error is: {error_prefix(metric)}: {first_error}"
             self.intents.append(EventIntent(self.autoscaler, "Warning", "FailedComputeMetricsReplicas", text))
             return None
-        named = _metric_name(best[0])
-        text = f"the HPA was able to successfully calculate a replica count from {named}"
-        self.condition("ScalingActive", "True", "ValidMetricFound", text)
-        wanted = best[1].replicas
-        reason = f"{named} above target" if wanted > current else "All metrics below target" if wanted < current else ""
-        if self.varies and not failed and not self.is_moving:
-            estimates = [found.estimate for _, found in good if found.estimate is not None]
+        best_metric, best_proposal = best
+        metric_name = _metric_name(best_metric)
+        text = f"the HPA was able to successfully calculate a replica count from {metric_name}"
+        self.put_condition("ScalingActive", "True", "ValidMetricFound", text)
+        recommended = best_proposal.replicas
+        reason = ""
+        if recommended > current:
+            reason = f"{metric_name} above target"
+        elif recommended < current:
+            reason = "All metrics below target"
+        if self.load_varies and not failed and not self.depends_on_time:
+            estimates = [proposal.estimate for _, proposal in valid if proposal.estimate is not None]
             self.steady = Steady(self.spec, self.resource, target, self.history, estimates)
-        return self.behave(current, wanted), reason
+        return self.normalize(current, recommended), reason
 
     def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
         """Whether another HPA's target selects any of the same Pods. If so, report AmbiguousSelector; neither HPA scales."""
         self.controller.targets.set(self.key, selector, (self.autoscaler["metadata"]["namespace"],))
-        rivals = [key for key in self.controller.selecting(pods) if self.view.get(RESOURCE, key) is not None]
-        if len(rivals) < 2:
+        selecting_hpas = [key for key in self.controller.selecting(pods) if self.view.get(RESOURCE, key) is not None]
+        if len(selecting_hpas) < 2:
             return False
-        text = f"pods by selector {selector} are controlled by multiple HPAs: [{' '.join(sorted(rivals))}]"
-        self.condition("ScalingActive", "False", AMBIGUOUS, text)
+        text = f"pods by selector {selector} are controlled by multiple HPAs: [{' '.join(sorted(selecting_hpas))}]"
+        self.put_condition("ScalingActive", "False", AMBIGUOUS, text)
         for reason in (AMBIGUOUS, "FailedComputeMetricsReplicas"):
             self.intents.append(EventIntent(self.autoscaler, "Warning", reason, text))
         return True
 
-    def by_metric(self, metric: Object, pods: Sequence[Object], target: Object) -> Proposal:
+    def propose_for_metric(self, metric: Object, pods: Sequence[Object], target: Object) -> Proposal:
         """Compute one metric's proposal."""
         source, is_resource = source_of(metric), metric["type"] in RESOURCE_METRICS
         try:
             estimate = self.estimate(metric, pods, target)
-        except NoMetric as why:
-            return Proposal(0, UNKNOWN, f"failed to get {source['name']} {kind_of(source['target'])}: {why}" if is_resource else str(why))
+        except NoMetric as error:
+            return Proposal(
+                0, UNKNOWN, f"failed to get {source['name']} {measure_of(source['target'])}: {error}" if is_resource else str(error)
+            )
         value = estimate.value()
-        named: Object = {key: source[key] for key in ("name", "container", "metric", "describedObject") if key in source}
-        shown = {"type": metric["type"], field_of(metric): {**named, "current": estimate.shown(value)}}
-        return Proposal(estimate.replicas(value), shown, estimate=estimate)
+        identity: Object = {key: source[key] for key in ("name", "container", "metric", "describedObject") if key in source}
+        status_entry = {"type": metric["type"], field_of(metric): {**identity, "current": estimate.metric_status(value)}}
+        return Proposal(estimate.replicas(value), status_entry, estimate=estimate)
 
     def estimate(self, metric: Object, pods: Sequence[Object], target: Object) -> Estimate:
-        """Sum up the Pods for one metric. Raises NoMetric."""
-        source, namespace = source_of(metric), self.autoscaler["metadata"]["namespace"]
-        current, is_resource = target["spec"].get("replicas", 1), metric["type"] in RESOURCE_METRICS
+        """Build the estimator that turns one metric's value into a replica count. Raises NoMetric if the metric is unavailable."""
+        source = source_of(metric)
+        namespace = self.autoscaler["metadata"]["namespace"]
+        current = target["spec"].get("replicas", 1)
+        is_resource = metric["type"] in RESOURCE_METRICS
         name = source["name"] if is_resource else source["metric"]["name"]
         if metric["type"] in ("Object", "External"):
             value = self.controller.usage.total(namespace, source.get("describedObject") or self.spec["scaleTargetRef"], name)
             if value is not None:
                 observed = (target.get("status") or {}).get("replicas", 0)
                 return TotalEstimate(source["target"], value, pods, current, observed, tolerances(self.spec))
-        elif samples := self.samples(name, source.get("container"), pods):
-            return PodsEstimate(source, pods, samples, current, tolerances(self.spec), self.now_ns)
-        raise NoMetric(no_usage(name, self.view) if is_resource else not_served(metric, namespace))
+        else:
+            samples = self.samples(name, source.get("container"), pods)
+            if samples:
+                return PodsEstimate(source, pods, samples, current, tolerances(self.spec), self.now_ns)
+        raise NoMetric(resource_metric_error(name, self.view) if is_resource else custom_metric_error(metric, namespace))
 
     def samples(self, metric: str, container: str | None, pods: Sequence[Object]) -> Samples:
         """Return each Pod's samples of a metric, for one container or for all containers and sidecars."""
-        found = {}
+        samples_by_pod = {}
         for pod in pods:
             samples = {} if _has_ended(pod) else self.controller.usage.samples(pod, metric, self.now_ns)
-            names = [each["name"] for each in lasting_containers(pod) if container in (None, each["name"])]
+            names = [each["name"] for each in containers_and_sidecars(pod) if container in (None, each["name"])]
             if names and samples:
-                found[pod["metadata"]["name"]] = [samples[name] for name in names if name in samples]
-        return found
+                samples_by_pod[pod["metadata"]["name"]] = [samples[name] for name in names if name in samples]
+        return samples_by_pod
 
-    def behave(self, current: int, wanted: int) -> int:
-        """The recommendation, stabilized, rate-limited and bounded."""
-        stable, reason = self.history.stabilized(self.spec, current, wanted)
-        self.condition("AbleToScale", "True", reason, MESSAGES[reason])
-        desired, reason = self.history.limited(self.spec, current, stable)
-        self.condition("ScalingLimited", str(desired != stable), reason, MESSAGES[reason])
-        self.is_moving |= stable != wanted or (desired != stable and self.history.counts_changes(self.spec))
+    def normalize(self, current: int, recommended: int) -> int:
+        """Stabilize, rate-limit and bound the proposed count, set the matching conditions, and return the result."""
+        stable, reason = self.history.stabilize(self.spec, current, recommended)
+        self.put_condition("AbleToScale", "True", reason, MESSAGES[reason])
+        desired, reason = self.history.apply_limits(self.spec, current, stable)
+        self.put_condition("ScalingLimited", str(desired != stable), reason, MESSAGES[reason])
+        self.depends_on_time |= stable != recommended or (desired != stable and self.history.has_recent_scale_events(self.spec))
         if self.steady is not None:
-            self.steady.is_idle = not self.is_moving
+            self.steady.is_idle = not self.depends_on_time
         return desired
 
     # -- writes --
@@ -229,28 +260,28 @@ class Evaluation:
             "update", self.resource, metadata["namespace"], metadata["name"], {**scale, "spec": {"replicas": desired}}, "scale"
         )
 
-        def done(_: Object) -> Sequence[Intent]:
+        def on_scaled(_: Object) -> Sequence[Intent]:
             message = f"the HPA controller was able to update the target scale to {desired}"
-            self.condition("AbleToScale", "True", "SucceededRescale", message)
+            self.put_condition("AbleToScale", "True", "SucceededRescale", message)
             self.status["lastScaleTime"] = format_time(self.now_ns)
-            self.history.scaled(desired - current)
+            self.history.record_scale_event(desired - current)
             event = EventIntent(self.autoscaler, "Normal", "SuccessfulRescale", f"New size: {desired}; reason: {reason}")
-            return [event, *self.written()]
+            return [event, *self.status_update()]
 
-        def failed(error: ApiError) -> Sequence[Intent]:
+        def on_error(error: ApiError) -> Sequence[Intent]:
             message = f"the HPA controller was unable to update the target scale: {error.message}"
-            self.condition("AbleToScale", "False", "FailedUpdateScale", message)
+            self.put_condition("AbleToScale", "False", "FailedUpdateScale", message)
             text = f"New size: {desired}; reason: {reason}; error: {error.message}"
-            return [EventIntent(self.autoscaler, "Warning", "FailedRescale", text), *self.written()]
+            return [EventIntent(self.autoscaler, "Warning", "FailedRescale", text), *self.status_update()]
 
-        return Burst([request], on_success=done, on_failure=failed)
+        return Burst([request], on_success=on_scaled, on_failure=on_error)
 
-    def condition(self, type_: str, status: str, reason: str, message: str) -> None:
+    def put_condition(self, type_: str, status: str, reason: str, message: str) -> None:
         """Set a condition."""
         condition = {"type": type_, "status": status, "reason": reason, "message": message}
         self.conditions = set_condition(self.conditions, condition, format_time(self.now_ns))
 
-    def written(self) -> list[Intent]:
+    def status_update(self) -> list[Intent]:
         """Return the status update, if the status changed."""
         fields = ("observedGeneration", "lastScaleTime", "currentReplicas", "desiredReplicas", "currentMetrics")
         status = {field: self.status[field] for field in fields if field in self.status}

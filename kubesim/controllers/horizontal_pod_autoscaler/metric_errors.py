@@ -1,4 +1,4 @@
-"""Upstream's error messages for HPA metrics that are unavailable.
+"""Builds upstream's error messages for HorizontalPodAutoscaler metrics that are unavailable.
 
 Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go, metrics/client.go).
 """
@@ -24,20 +24,20 @@ def source_of(metric: Object) -> Object:
     return source
 
 
-def kind_of(goal: Object) -> str:
+def measure_of(target: Object) -> str:
     """Return "usage" or "utilization", as error messages call a resource metric with this target."""
-    return "usage" if "averageValue" in goal else "utilization"
+    return "usage" if "averageValue" in target else "utilization"
 
 
-def no_usage(name: str, view: View) -> str:
+def resource_metric_error(name: str, view: View) -> str:
     """Return the error for a missing resource metric: the metrics API is not registered, or returned nothing."""
-    why = "no metrics returned from resource metrics API"
+    cause = "no metrics returned from resource metrics API"
     if view.get("apiservices.apiregistration.k8s.io", RESOURCE_API) is None:
-        why = f"unable to fetch metrics from resource metrics API: {NOT_SERVED} (get pods.metrics.k8s.io)"
-    return f"unable to get metrics for resource {name}: {why}"
+        cause = f"unable to fetch metrics from resource metrics API: {NOT_SERVED} (get pods.metrics.k8s.io)"
+    return f"unable to get metrics for resource {name}: {cause}"
 
 
-def not_served(metric: Object, namespace: str) -> str:
+def custom_metric_error(metric: Object, namespace: str) -> str:
     """Return the error for an unavailable Pods, Object or External metric."""
     source = source_of(metric)
     name = source["metric"]["name"]
@@ -47,11 +47,11 @@ def not_served(metric: Object, namespace: str) -> str:
         described = source["describedObject"]
         return f"unable to get metric {name}: {described['kind']} on {namespace} {described['name']}/{NO_CUSTOM_API}"
     selector = as_go_prints(source["metric"].get("selector"))
-    why = f"unable to fetch metrics from external metrics API: {NOT_SERVED} (get {name}.external.metrics.k8s.io)"
-    return f"unable to get external metric {namespace}/{name}/{selector}: {why}"
+    cause = f"unable to fetch metrics from external metrics API: {NOT_SERVED} (get {name}.external.metrics.k8s.io)"
+    return f"unable to get external metric {namespace}/{name}/{selector}: {cause}"
 
 
-def first_words(metric: Object) -> str:
+def error_prefix(metric: Object) -> str:
     """Return the prefix of an unavailable metric's error message."""
     kind, source = metric["type"], source_of(metric)
     if kind == "Resource":

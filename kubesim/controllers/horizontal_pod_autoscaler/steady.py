@@ -1,4 +1,8 @@
-"""Follow a changing demand between two full evaluations of an autoscaler, in constant time and without writes."""
+"""A cheap check that replaces the full evaluation of a HorizontalPodAutoscaler (HPA) while only the simulated load changes.
+
+The HPA controller keeps a ``Steady`` after a full evaluation that did not rescale. Each sync period, it recomputes the
+recommendation from that evaluation's sums, without visiting Pods or writing anything, and reports whether a full evaluation is needed.
+"""
 
 from collections.abc import Sequence
 
@@ -12,39 +16,48 @@ from kubesim.types import Object
 # Refresh the status if a metric differs from it by more than this fraction or has settled at a new value, at most once per period.
 STATUS_TOLERANCE = 0.25
 STATUS_PERIOD_NS = 5 * MINUTE
-IDLE, MOVING = Result((), PERIOD_NS, True), Result((), PERIOD_NS)
+# Both results requeue the HPA after one sync period. With the first, the simulated cluster counts as idle in the meantime.
+IDLE = Result((), PERIOD_NS, is_standing=True)
+CHANGE_PENDING = Result((), PERIOD_NS)
 
 
 class Steady:
-    """The result of a full evaluation that changed nothing. It is valid while the Pods, the target and the spec stay the same."""
+    """The sums of a full evaluation that did not rescale. They are valid while the Pods, the target and the HPA's spec stay the same."""
 
     def __init__(self, spec: Object, resource: str, target: Object, history: History, estimates: Sequence[Estimate]) -> None:
-        self.is_idle = True  # no window or policy holds a change back
-        self._spec, self._history, self._estimates = spec, history, estimates
-        self._resource, self._key, self._target = resource, key_of(target), target
-        self._current: int = target["spec"].get("replicas", 1)
-        self._shown = self._values = [estimate.value() for estimate in estimates]
-        self._shown_ns = self._changed_ns = history.now_ns
+        self.is_idle = True  # false while a stabilization window or a scaling policy delays a change
+        self._spec = spec
+        self._history = history
+        self._estimates = estimates  # one per metric
+        self._resource = resource  # the resource of the scale target
+        self._target_key = key_of(target)
+        self._target = target
+        self._current_replicas: int = target["spec"].get("replicas", 1)
+        self._values = [estimate.value() for estimate in estimates]  # the latest metric values
+        self._changed_ns = history.now_ns  # when they last changed
+        self._status_values = self._values  # the values in the HPA's status
+        self._status_time_ns = history.now_ns  # when the status was computed
 
     def result(self, autoscaler: Object, view: View, now_ns: int) -> Result | None:
-        """Decide as a full evaluation would. Returns None if one is needed: to scale, or to refresh the status."""
-        spec, history, current = autoscaler["spec"], self._history, self._current
-        if (spec is not self._spec and spec != self._spec) or view.get(self._resource, self._key) is not self._target:
+        """Return the result that a full evaluation would have, or None if one is needed, either to scale or to refresh the status."""
+        spec, history, current = autoscaler["spec"], self._history, self._current_replicas
+        if (spec is not self._spec and spec != self._spec) or view.get(self._resource, self._target_key) is not self._target:
             return None
         values = [estimate.value() for estimate in self._estimates]
         if values != self._values:
             self._values, self._changed_ns = values, now_ns
-        if now_ns - self._shown_ns >= STATUS_PERIOD_NS and self._is_stale(now_ns):
+        if now_ns - self._status_time_ns >= STATUS_PERIOD_NS and self._is_status_stale(now_ns):
             return None
-        wanted = max([estimate.replicas(value) for estimate, value in zip(self._estimates, values)])
-        history.look(now_ns)
-        stable, _ = history.stabilized(spec, current, wanted)
-        if stable != current and history.limited(spec, current, stable)[0] != current:
+        proposed = max([estimate.replicas(value) for estimate, value in zip(self._estimates, values)])
+        history.begin_evaluation(now_ns)
+        stable, _ = history.stabilize(spec, current, proposed)
+        if stable != current and history.apply_limits(spec, current, stable)[0] != current:
             return None
-        self.is_idle = stable == wanted and (stable == current or not history.counts_changes(spec))
-        return IDLE if self.is_idle else MOVING
+        self.is_idle = stable == proposed and (stable == current or not history.has_recent_scale_events(spec))
+        return IDLE if self.is_idle else CHANGE_PENDING
 
-    def _is_stale(self, now_ns: int) -> bool:
+    def _is_status_stale(self, now_ns: int) -> bool:
+        """Whether the metric values in the status are too far from the latest ones."""
         if now_ns - self._changed_ns >= STATUS_PERIOD_NS:
-            return self._values != self._shown
-        return any(abs(value - shown) > STATUS_TOLERANCE * shown for value, shown in zip(self._values, self._shown))
+            return self._values != self._status_values
+        return any(abs(value - reported) > STATUS_TOLERANCE * reported for value, reported in zip(self._values, self._status_values))

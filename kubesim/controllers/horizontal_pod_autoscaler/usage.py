@@ -1,7 +1,7 @@
-"""The HPA controller's metrics source.
+"""The metrics source of the HorizontalPodAutoscaler controller.
 
-The base class reads Pods' ``kubesim.dev/usage-*`` annotations. A cluster replaces it with one that queries the kubelets and includes the
-simulated demand.
+The base class reads Pods' ``kubesim.dev/usage-*`` annotations, which give usage as a curve over the Pod's age. A simulated cluster replaces
+it with a subclass that queries the kubelets and adds each Pod's share of the *demand*, the simulated load on its workload.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -12,29 +12,32 @@ from kubesim.api.curve import Curve, parse_curve
 from kubesim.kernel.time import parse_time
 from kubesim.types import Object
 
-USAGE = "kubesim.dev/usage-"
+ANNOTATION_PREFIX = "kubesim.dev/usage-"
 UNLIMITED = 2**127
 
 
 class Sample(NamedTuple):
-    """What a container uses, in thousandths: its own ``base``, plus a ``share`` of a demand that may change, up to a ``limit``."""
+    """A container's usage in milli-units: a fixed ``base``, plus its current ``share`` of the workload's demand, capped at ``limit``."""
 
     base: int
     share: Callable[[], int] | None = None
     limit: int = UNLIMITED
 
     def value(self) -> int:
-        """The amount now."""
+        """Return the current usage in milli-units."""
         return self.base if self.share is None else min(self.base + self.share(), self.limit)
 
 
 def in_thousandths(resource: str, amount: int) -> int:
-    """Convert millicores, or whole units of any other resource."""
+    """Convert an amount to milli-units. CPU is in millicores already, and any other resource is in whole units."""
     return amount if resource == "cpu" else amount * 1000
 
 
 class Usage:
-    """A source of usage. ``listener`` is called with a Pod whose usage has changed without a write, or with None for any."""
+    """A source of Pod metrics.
+
+    ``listener`` is called when usage changes without an API write. Its argument is the Pod, or None if any Pod may be affected.
+    """
 
     def __init__(self) -> None:
         self.listener: Callable[[Object | None], object] | None = None
@@ -45,29 +48,33 @@ class Usage:
             self.listener(pod)
 
     def samples(self, pod: Object, metric: str, now_ns: int) -> Mapping[str, Sample]:
-        """What each container of a Pod reports of a resource or a custom metric."""
-        first, age_ns = pod["spec"]["containers"][0]["name"], _age_ns(pod, now_ns)
+        """Return a Pod's samples of a resource or custom metric, by container name."""
+        first_container = pod["spec"]["containers"][0]["name"]
+        age_ns = _age_ns(pod, now_ns)
         curves = ((container, curve) for name, container, curve in _curves(pod) if name == metric)
-        return {container or first: Sample(in_thousandths(metric, curve.at(age_ns))) for container, curve in curves}
+        return {container or first_container: Sample(in_thousandths(metric, curve.at(age_ns))) for container, curve in curves}
 
     def changes_later(self, pod: Object, now_ns: int) -> bool:
-        """Whether the ``base`` of a Pod's samples changes by time alone."""
+        """Whether the ``base`` of a Pod's samples will change as time passes."""
         return any(curve.changes_after(_age_ns(pod, now_ns)) for _, _, curve in _curves(pod))
 
     def total(self, namespace: str, reference: Object, metric: str) -> Callable[[], int] | None:
-        """Return a reader of an Object or External metric in milli-units: the referenced workload's, else any in the namespace."""
+        """Return a function that reads an Object or External metric in milli-units, or None if the metric is unavailable.
+
+        The metric is that of the referenced workload, or else of any workload in the namespace. The base class has no such metrics.
+        """
         return None
 
     def varies(self, namespace: str) -> bool:
-        """Whether a demand in the namespace changes by time alone."""
+        """Whether the demand on some workload in the namespace changes as time passes."""
         return False
 
 
 def _curves(pod: Object) -> Iterator[tuple[str, str, Curve]]:
-    """(resource, container, curve) of a Pod's annotations. The kubelet reports the invalid ones."""
+    """Yield (resource, container, curve) for each usage annotation of a Pod. Invalid ones are skipped; the kubelet reports them."""
     for key, text in (pod["metadata"].get("annotations") or {}).items():
-        if key.startswith(USAGE):
-            name, _, container = key.removeprefix(USAGE).partition(".")
+        if key.startswith(ANNOTATION_PREFIX):
+            name, _, container = key.removeprefix(ANNOTATION_PREFIX).partition(".")
             with suppress(ValueError):
                 yield name, container, parse_curve(text.strip(), name)
 

@@ -1,4 +1,4 @@
-"""Completion indexes as text: "1,3-5,7", as a Job's status and success policy write them.
+"""Parses and formats the completion indexes of Indexed Jobs, which the status and the success policy write as text such as "1,3-5,7".
 
 Upstream: pkg/controller/job/indexed_job_utils.go.
 """
@@ -13,23 +13,24 @@ UNKNOWN = -1
 
 def parse(text: str, completions: int) -> set[int]:
     """Parse the indexes below ``completions``. Parsing stops at the first malformed part."""
-    found: set[int] = set()
+    indexes: set[int] = set()
     for part in text.split(",") if text else ():
         first, dash, last = part.partition("-")
         if not first.isdigit() or (dash and not last.isdigit()):
-            return found
-        found.update(range(int(first), min(int(last) if dash else int(first), completions - 1) + 1))
-    return found
+            return indexes
+        highest = int(last) if dash else int(first)
+        indexes.update(range(int(first), min(highest, completions - 1) + 1))
+    return indexes
 
 
 def format_indexes(indexes: Iterable[int]) -> str:
-    """Three or more in a row are a range.
+    """Format indexes as text. Three or more consecutive indexes are written as a range.
 
     >>> format_indexes({0, 2, 3, 5, 6, 7})
     '0,2,3,5-7'
     """
     parts = []
-    for first, last in _runs(sorted(indexes)):
+    for first, last in _consecutive_ranges(sorted(indexes)):
         if last == first:
             parts.append(str(first))
         elif last == first + 1:
@@ -39,7 +40,8 @@ def format_indexes(indexes: Iterable[int]) -> str:
     return ",".join(parts)
 
 
-def _runs(ordered: Iterable[int]) -> Iterator[tuple[int, int]]:
+def _consecutive_ranges(ordered: Iterable[int]) -> Iterator[tuple[int, int]]:
+    """Yield (first, last) for each run of consecutive indexes."""
     first = last = None
     for index in ordered:
         if last is not None and index == last + 1:
@@ -59,11 +61,11 @@ def index_of(pod: Object) -> int:
 
 
 def first_missing(taken: Collection[int], count: int, completions: int) -> list[int]:
-    """The lowest ``count`` indexes that are not taken."""
-    found: list[int] = []
+    """Return up to ``count`` of the lowest indexes below ``completions`` that are not in ``taken``."""
+    missing: list[int] = []
     index = 0
-    while len(found) < count and index < completions:
+    while len(missing) < count and index < completions:
         if index not in taken:
-            found.append(index)
+            missing.append(index)
         index += 1
-    return found
+    return missing

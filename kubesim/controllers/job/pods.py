@@ -16,13 +16,13 @@ BACKOFF_NS, BACKOFF_NS_MAX = 10 * SECOND, 10 * MINUTE
 
 
 def phase_of(pod: Object) -> str:
-    """The phase, empty before there is one."""
+    """Return a Pod's phase, or "" if it has none yet."""
     phase: str = (pod.get("status") or {}).get("phase", "")
     return phase
 
 
 def is_tracked(pod: Object) -> bool:
-    """Whether a Pod has the Job's finalizer: it is not counted yet."""
+    """Whether a Pod still has the Job tracking finalizer, which means that it has not been counted yet."""
     return FINALIZER in (pod["metadata"].get("finalizers") or ())
 
 
@@ -32,7 +32,7 @@ def replaces_only_failed(job: Object) -> bool:
 
 
 def is_failed(pod: Object, job: Object) -> bool:
-    """Whether a Pod has failed, as far as this Job is concerned."""
+    """Whether the Job treats a Pod as failed. A terminating Pod counts as failed too, unless ``podReplacementPolicy`` is Failed."""
     phase = phase_of(pod)
     if phase == "Failed" or replaces_only_failed(job):
         return phase == "Failed"
@@ -40,12 +40,15 @@ def is_failed(pod: Object, job: Object) -> bool:
 
 
 def is_terminating(pod: Object) -> bool:
-    """Being deleted, and not ended."""
+    """Whether a Pod is being deleted and is not in a terminal phase yet."""
     return phase_of(pod) not in ("Succeeded", "Failed") and bool(pod["metadata"].get("deletionTimestamp"))
 
 
 def finished_ns(pod: Object) -> int:
-    """When a Pod ended, as well as can be told."""
+    """Return when a Pod finished.
+
+    That is the first available of: its last container exit, its transition to not ready, the request to delete it, and its creation.
+    """
     status = pod.get("status") or {}
     times = [
         parse_time(terminated["finishedAt"])
@@ -64,7 +67,7 @@ def finished_ns(pod: Object) -> int:
 
 
 def backoff_left_ns(failures: int, last_failure_ns: int, now_ns: int) -> int:
-    """How long to wait for the next Pod: 10 s after the first failure in a row, doubled by each further one, at most 10 minutes."""
+    """Return the remaining back-off. It is 10 s after one failure, doubles with each consecutive one, and is capped at 10 minutes."""
     if failures <= 0:
         return 0
     wait_ns = min(BACKOFF_NS << min(failures - 1, 20), BACKOFF_NS_MAX)
@@ -72,7 +75,7 @@ def backoff_left_ns(failures: int, last_failure_ns: int, now_ns: int) -> int:
 
 
 def failure_count(pod: Object, annotation: str = FAILURE_COUNT) -> int:
-    """How often an index had failed before this Pod."""
+    """Return how often a Pod's index had failed before this Pod, according to the given annotation."""
     text = (pod["metadata"].get("annotations") or {}).get(annotation, "0")
     return int(text) if text.isdigit() else 0
 
@@ -89,43 +92,43 @@ def restarts_of(pod: Object) -> int:
     return sum(container.get("restartCount", 0) for container in containers)
 
 
-class Maker:
+class PodBuilder:
     """Builds the Pods of one Job, sharing the parts that are identical."""
 
-    __slots__ = ("_base", "_indexed", "_job", "_spec")
+    __slots__ = ("_indexed", "_job", "_metadata", "_spec")
 
     def __init__(self, job: Object) -> None:
         template = job["spec"]["template"]
-        own = template.get("metadata") or {}
+        template_metadata = template.get("metadata") or {}
         self._job = job
         self._indexed = job["spec"].get("completionMode") == "Indexed"
-        finalizers = own.get("finalizers") or []
+        finalizers = template_metadata.get("finalizers") or []
         metadata: Object = {"generateName": f"{job['metadata']['name']}-", "namespace": job["metadata"]["namespace"]}
         for field in ("labels", "annotations"):
-            if own.get(field):
-                metadata[field] = own[field]
+            if template_metadata.get(field):
+                metadata[field] = template_metadata[field]
         metadata["ownerReferences"] = [controller_reference(job)]
         metadata["finalizers"] = finalizers if FINALIZER in finalizers else [*finalizers, FINALIZER]
-        self._base = metadata
+        self._metadata = metadata
         self._spec = _with_index_variable(template["spec"]) if self._indexed else template["spec"]
 
-    def pod(self, index: int, failures: int | None = None, ignored: int = 0) -> Object:
+    def build(self, index: int, failures: int | None = None, ignored: int = 0) -> Object:
         """Build a Pod, for ``index`` if the Job is indexed. ``failures`` is given when ``backoffLimitPerIndex`` is set."""
         if not self._indexed:
-            return {"kind": "Pod", "apiVersion": "v1", "metadata": self._base, "spec": self._spec}
+            return {"kind": "Pod", "apiVersion": "v1", "metadata": self._metadata, "spec": self._spec}
         name = self._job["metadata"]["name"]
-        annotations = {**(self._base.get("annotations") or {}), INDEX: str(index)}
+        annotations = {**(self._metadata.get("annotations") or {}), INDEX: str(index)}
         if failures is not None:
             annotations[FAILURE_COUNT] = str(failures)
             if ignored:
                 annotations[IGNORED_COUNT] = str(ignored)
-        labels = {**(self._base.get("labels") or {}), INDEX: str(index)}
-        metadata = {**self._base, "generateName": f"{name}-{index}-", "labels": labels, "annotations": annotations}
+        labels = {**(self._metadata.get("labels") or {}), INDEX: str(index)}
+        metadata = {**self._metadata, "generateName": f"{name}-{index}-", "labels": labels, "annotations": annotations}
         return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": {**self._spec, "hostname": f"{name}-{index}"}}
 
 
 def _with_index_variable(spec: Object) -> Object:
-    """Every container gets JOB_COMPLETION_INDEX from the label or annotation of its Pod."""
+    """Return a Pod spec in which every container has JOB_COMPLETION_INDEX, taken from the Pod's index label."""
     source = {"fieldRef": {"fieldPath": f"metadata.labels['{INDEX}']"}}
     changed = {**spec}
     for field in ("initContainers", "containers"):

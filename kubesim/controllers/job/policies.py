@@ -18,31 +18,32 @@ class Verdict(NamedTuple):
     action: str
 
 
-COUNTS = Verdict("", True, "")
+NO_MATCH = Verdict("", True, "")
 
 
 def verdict(policy: Object | None, pod: Object) -> Verdict:
-    """The first rule that matches a failed Pod."""
-    for place, rule in enumerate((policy or {}).get("rules") or ()):
-        action, name = rule["action"], f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+    """Apply the first rule of a Pod failure policy that matches a failed Pod. Without a match, the failure simply counts."""
+    for index, rule in enumerate((policy or {}).get("rules") or ()):
+        action = rule["action"]
+        name = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
         message = ""
         if rule.get("onExitCodes"):
             container = _matching_container(rule["onExitCodes"], pod)
             if container is None:
                 continue
             code = container["state"]["terminated"]["exitCode"]
-            message = f"Container {container['name']} for pod {name} failed with exit code {code} matching {action} rule at index {place}"
+            message = f"Container {container['name']} for pod {name} failed with exit code {code} matching {action} rule at index {index}"
         elif rule.get("onPodConditions"):
             condition = _matching_condition(rule["onPodConditions"], pod)
             if not condition:
                 continue
-            message = f"Pod {name} has condition {condition} matching {action} rule at index {place}"
+            message = f"Pod {name} has condition {condition} matching {action} rule at index {index}"
         else:
             continue
         if action == "Ignore":
             return Verdict("", False, action)
         return Verdict(message if action == "FailJob" else "", True, action)
-    return COUNTS
+    return NO_MATCH
 
 
 def _matching_container(requirement: Object, pod: Object) -> Object | None:
@@ -70,18 +71,18 @@ def _matching_condition(patterns: Sequence[Object], pod: Object) -> str:
 
 
 def success_message(policy: Object | None, completions: int, succeeded: Collection[int]) -> str:
-    """The message of the first rule of a success policy that is met, empty when none is."""
+    """Return the message for the first rule of a success policy that is met, or "" if none is."""
     if not policy or not succeeded:
         return ""
-    for place, rule in enumerate(policy.get("rules") or ()):
-        wanted = set(succeeded)
+    for index, rule in enumerate(policy.get("rules") or ()):
+        matching = set(succeeded)
         text, count = rule.get("succeededIndexes"), rule.get("succeededCount")
         if text is not None:
-            named = parse(text, completions)
-            wanted &= named
-            if count is None and len(wanted) < len(named):
+            required = parse(text, completions)
+            matching &= required
+            if count is None and len(matching) < len(required):
                 continue
-        if count is not None and len(wanted) < count:
+        if count is not None and len(matching) < count:
             continue
-        return f"Matched rules at index {place}"
+        return f"Matched rules at index {index}"
     return ""

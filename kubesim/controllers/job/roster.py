@@ -1,6 +1,7 @@
-"""An incrementally updated index of a Job's active Pods, and of its terminating or not yet counted Pods.
+"""An index of one Job's Pods: the active ones, the terminating ones, and the terminal ones that are not counted yet.
 
-A terminal Pod without the tracking finalizer has been counted and is dropped, so a sync's cost does not grow with the Job's size.
+Each sync of the Job first updates the index with the Pods that changed. A terminal Pod without the tracking finalizer has been counted and
+is dropped, so the cost of a sync does not grow with the number of finished Pods.
 """
 
 from collections.abc import Iterable, Iterator
@@ -16,7 +17,7 @@ from kubesim.types import Object
 class Roster:
     """A Job's Pods by key, the most recently changed last."""
 
-    __slots__ = ("_selector", "active", "active_of_index", "ended", "ready", "restarts", "strangers", "tracked")
+    __slots__ = ("_selector", "active", "active_of_index", "ended", "mismatched", "ready", "restarts", "tracked")
 
     def __init__(self, job: Object) -> None:
         self._selector = from_object(job["spec"]["selector"])
@@ -24,27 +25,28 @@ class Roster:
         self.active_of_index: dict[int, int] = {}  # completion index -> number of active Pods
         self.ready = 0  # number of active Pods that are ready
         self.ended: dict[str, Object] = {}  # terminating Pods, and terminal ones that still have the finalizer
-        self.strangers: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
+        self.mismatched: dict[str, Object] = {}  # owned Pods that no longer match the (immutable) selector
         self.tracked: dict[str, None] = {}  # uids of Pods with the finalizer
         self.restarts: dict[str, int] = {}  # container restarts of each Running or Pending Pod that has any
 
     def update(self, keys: Iterable[str], view: View) -> None:
         """Refresh these Pods from the cache. O(1) each."""
         for key in keys:
-            self._forget(key)
+            self._remove(key)
             pod = view.get("pods", key)
             if pod is not None:
-                self._note(key, pod)
+                self._add(key, pod)
 
     def all(self) -> Iterator[Object]:
         """Yield the ended Pods, then the active ones."""
         yield from self.ended.values()
         yield from self.active.values()
 
-    def _note(self, key: str, pod: Object) -> None:
-        metadata, tracked = pod["metadata"], is_tracked(pod)
+    def _add(self, key: str, pod: Object) -> None:
+        metadata = pod["metadata"]
+        tracked = is_tracked(pod)
         if not self._selector.matches(metadata.get("labels") or {}):
-            self.strangers[key] = pod
+            self.mismatched[key] = pod
         if tracked:
             self.tracked[metadata["uid"]] = None
         if phase_of(pod) in ENDED:
@@ -60,14 +62,14 @@ class Roster:
         if restarts and phase_of(pod) in ("Running", "Pending"):
             self.restarts[key] = restarts
 
-    def _forget(self, key: str) -> None:
+    def _remove(self, key: str) -> None:
         pod = self.active.pop(key, None)
         if pod is not None:
             self._count(pod, -1)
         pod = pod or self.ended.pop(key, None)
         if pod is not None:
             self.tracked.pop(pod["metadata"]["uid"], None)
-        self.strangers.pop(key, None)
+        self.mismatched.pop(key, None)
         self.restarts.pop(key, None)
 
     def _count(self, pod: Object, sign: int) -> None:

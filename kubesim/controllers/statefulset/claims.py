@@ -1,12 +1,13 @@
-"""The claims of a StatefulSet's Pods: made from templates, kept or deleted with the Pod or with the set as the retention policy says.
+"""Builds the PVCs of a StatefulSet's Pods from its ``volumeClaimTemplates``, and applies its PVC retention policy.
 
-The garbage collector does the deleting; the policy only sets the owner reference:
+The policy only decides the owner reference of each PVC, and the garbage collector deletes the PVC with its owner. The owner depends on
+whether the Pod's ordinal is in the desired range:
 
-    whenScaled  whenDeleted  owner of the claim of a Pod in range / out of range
-    Retain      Retain       none / none
-    Retain      Delete       the set / the set
-    Delete      Retain       none / the Pod
-    Delete      Delete       the set / the Pod
+    whenScaled  whenDeleted  in range     out of range
+    Retain      Retain       none         none
+    Retain      Delete       StatefulSet  StatefulSet
+    Delete      Retain       none         Pod
+    Delete      Delete       StatefulSet  Pod
 
 Upstream: pkg/controller/statefulset/stateful_set_utils.go (updateClaimOwnerRefForSetAndPod), stateful_pod_control.go.
 """
@@ -23,7 +24,7 @@ CLAIMS = "persistentvolumeclaims"
 
 
 def templates_of(stateful_set: Object) -> Sequence[Object]:
-    """The claim templates."""
+    """Return a StatefulSet's ``volumeClaimTemplates``."""
     return stateful_set["spec"].get("volumeClaimTemplates") or ()
 
 
@@ -34,7 +35,7 @@ def policy_of(stateful_set: Object) -> tuple[bool, bool]:
 
 
 def in_range(stateful_set: Object, ordinal: int) -> bool:
-    """Whether an ordinal is one of those wanted."""
+    """Whether an ordinal is in the StatefulSet's desired range."""
     start = start_of(stateful_set)
     return start <= ordinal < start + replicas_of(stateful_set)
 
@@ -50,9 +51,11 @@ def wanted_owner(stateful_set: Object, pod: Object) -> Object | None:
 def references_of(claim: Object, stateful_set: Object, pod: Object) -> list[Object]:
     """Return a PVC's desired owner references: unrelated ones, plus the policy's owner unless it has another controller."""
     name, set_name = pod["metadata"]["name"], stateful_set["metadata"]["name"]
-    ours = (("Pod", name), ("StatefulSet", set_name))
+    managed_owners = (("Pod", name), ("StatefulSet", set_name))
     others = [
-        reference for reference in claim["metadata"].get("ownerReferences") or () if (reference["kind"], reference["name"]) not in ours
+        reference
+        for reference in claim["metadata"].get("ownerReferences") or ()
+        if (reference["kind"], reference["name"]) not in managed_owners
     ]
     if any(reference.get("controller") for reference in others):
         return others
@@ -63,12 +66,12 @@ def references_of(claim: Object, stateful_set: Object, pod: Object) -> list[Obje
 
 
 def new_claim(stateful_set: Object, template: Object, ordinal: int, pod: Object) -> Object:
-    """The claim of an ordinal."""
-    own = template["metadata"]
+    """Build an ordinal's PVC from one claim template."""
+    template_metadata = template["metadata"]
     metadata: Object = {"name": claim_name(stateful_set, template, ordinal), "namespace": stateful_set["metadata"]["namespace"]}
-    metadata["labels"] = {**(own.get("labels") or {}), **selector_labels(stateful_set)}
-    if own.get("annotations"):
-        metadata["annotations"] = own["annotations"]
+    metadata["labels"] = {**(template_metadata.get("labels") or {}), **selector_labels(stateful_set)}
+    if template_metadata.get("annotations"):
+        metadata["annotations"] = template_metadata["annotations"]
     claim: Object = {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
     references = references_of(claim, stateful_set, pod)
     if references:
@@ -87,7 +90,7 @@ def missing_claims(stateful_set: Object, pod: Object, view: View) -> list[Reques
     ]
 
 
-def dying_claim(stateful_set: Object, ordinal: int, view: View) -> str:
+def terminating_claim(stateful_set: Object, ordinal: int, view: View) -> str:
     """Return the name of a terminating PVC of the ordinal, which blocks creating its Pod, or ""."""
     for template in templates_of(stateful_set):
         name = claim_name(stateful_set, template, ordinal)
@@ -97,13 +100,14 @@ def dying_claim(stateful_set: Object, ordinal: int, view: View) -> str:
     return ""
 
 
-def is_stale(stateful_set: Object, ordinal: int, pod_name: str, view: View) -> bool:
+def has_stale_claim(stateful_set: Object, ordinal: int, pod_name: str, view: View) -> bool:
     """Whether a claim of an ordinal still belongs to a former Pod of that name, and is about to be deleted with it."""
-    if not policy_of(stateful_set)[0]:
+    when_scaled, _ = policy_of(stateful_set)
+    if not when_scaled:
         return False
     namespace = stateful_set["metadata"]["namespace"]
-    known = view.get("pods", f"{namespace}/{pod_name}")
-    uid = known["metadata"]["uid"] if known is not None else ""
+    existing_pod = view.get("pods", f"{namespace}/{pod_name}")
+    uid = existing_pod["metadata"]["uid"] if existing_pod is not None else ""
     for template in templates_of(stateful_set):
         claim = view.get(CLAIMS, f"{namespace}/{claim_name(stateful_set, template, ordinal)}")
         for reference in (claim["metadata"].get("ownerReferences") or ()) if claim is not None else ():
@@ -122,11 +126,11 @@ def ownership_updates(stateful_set: Object, pod: Object, view: View) -> list[Req
         claim = view.get(CLAIMS, f"{namespace}/{claim_name(stateful_set, template, ordinal)}")
         if claim is None or claim["metadata"].get("deletionTimestamp"):
             continue
-        known = claim["metadata"].get("ownerReferences") or []
-        if any(uids.get((reference["kind"], reference["name"]), reference["uid"]) != reference["uid"] for reference in known):
-            continue
+        current_references = claim["metadata"].get("ownerReferences") or []
+        if any(uids.get((reference["kind"], reference["name"]), reference["uid"]) != reference["uid"] for reference in current_references):
+            continue  # an owner has the right name but another uid
         references = references_of(claim, stateful_set, pod)
-        if references != known:
+        if references != current_references:
             metadata = {key: value for key, value in claim["metadata"].items() if key != "ownerReferences"}
             if references:
                 metadata["ownerReferences"] = references

@@ -12,7 +12,7 @@ from kubesim.controllers.revision_history import POD_LABEL
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
-MEMBERS_MAX = 16_384  # size of the cache of parsed Pods
+POD_STATE_CACHE_SIZE = 16_384  # size of the cache of parsed Pods
 ORDINAL_DIGITS_MAX = 10
 ENDED = ("Failed", "Succeeded")
 NAME_LABEL, INDEX_LABEL = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
@@ -24,7 +24,7 @@ def start_of(stateful_set: Object) -> int:
 
 
 def replicas_of(stateful_set: Object) -> int:
-    """How many Pods are wanted."""
+    """Return the desired number of Pods."""
     return int(stateful_set["spec"].get("replicas", 1))
 
 
@@ -36,10 +36,11 @@ def name_of(stateful_set: Object, ordinal: int) -> str:
 def ordinal_in(name: str) -> tuple[str, int]:
     """Split a Pod name into (StatefulSet name, ordinal). The ordinal is -1 if there is none."""
     parent, _, digits = name.rpartition("-")
-    return parent, int(digits) if digits.isascii() and digits.isdigit() and len(digits) <= ORDINAL_DIGITS_MAX else -1
+    is_ordinal = digits.isascii() and digits.isdigit() and len(digits) <= ORDINAL_DIGITS_MAX
+    return parent, (int(digits) if is_ordinal else -1)
 
 
-class Member:
+class PodState:
     """The Pod fields that a sync reads repeatedly, parsed once per Pod version."""
 
     __slots__ = ("has_identity", "is_healthy", "is_running_and_ready", "is_terminating", "ordinal", "parent", "phase", "revision")
@@ -56,13 +57,13 @@ class Member:
         self.is_healthy = self.is_running_and_ready and not self.is_terminating
 
 
-member_of: IdentityMemo[Member] = IdentityMemo(Member, MEMBERS_MAX)
+member_of: IdentityMemo[PodState] = IdentityMemo(PodState, POD_STATE_CACHE_SIZE)
 
 
 def ordinal_of(stateful_set: Object, pod: Object) -> int:
-    """The ordinal in a Pod's name, -1 when it is none of this set's."""
-    member = member_of(pod)
-    return member.ordinal if member.parent == stateful_set["metadata"]["name"] else -1
+    """Return the ordinal in a Pod's name, or -1 if the name is not ``<this set's name>-<ordinal>``."""
+    pod_state = member_of(pod)
+    return pod_state.ordinal if pod_state.parent == stateful_set["metadata"]["name"] else -1
 
 
 def revision_of(pod: Object) -> str:
@@ -76,14 +77,14 @@ def claim_name(stateful_set: Object, template: Object, ordinal: int) -> str:
 
 
 def new_pod(stateful_set: Object, template: Object, revision: str, ordinal: int) -> Object:
-    """The Pod of an ordinal, made from a template."""
+    """Build the Pod for an ordinal from the template of the named revision."""
     name, namespace = name_of(stateful_set, ordinal), stateful_set["metadata"]["namespace"]
-    own = template.get("metadata") or {}
-    labels = {**(own.get("labels") or {}), NAME_LABEL: name, INDEX_LABEL: str(ordinal), POD_LABEL: revision}
+    template_metadata = template.get("metadata") or {}
+    labels = {**(template_metadata.get("labels") or {}), NAME_LABEL: name, INDEX_LABEL: str(ordinal), POD_LABEL: revision}
     metadata: Object = {"name": name, "generateName": f"{stateful_set['metadata']['name']}-", "namespace": namespace, "labels": labels}
     for field in ("annotations", "finalizers"):
-        if own.get(field):
-            metadata[field] = own[field]
+        if template_metadata.get(field):
+            metadata[field] = template_metadata[field]
     metadata["ownerReferences"] = [controller_reference(stateful_set)]
     spec = {**template["spec"], "hostname": name}
     if stateful_set["spec"].get("serviceName"):
@@ -105,7 +106,7 @@ def identity_matches(pod: Object) -> bool:
 
 
 def available_in_ns(pod: Object, min_ready_seconds: int, now_ns: int) -> int | None:
-    """0 when running and ready for long enough, else the ns until it is, None when it is not ready."""
+    """Return the ns until a Pod has been running and ready for ``min_ready_seconds``: 0 if it has, or None if it is not ready."""
     if not member_of(pod).is_running_and_ready:
         return None
     if not min_ready_seconds:
@@ -115,6 +116,6 @@ def available_in_ns(pod: Object, min_ready_seconds: int, now_ns: int) -> int | N
 
 
 def selector_labels(stateful_set: Object) -> Mapping[str, str]:
-    """The matchLabels of the selector: what claims are labelled with."""
+    """Return the ``matchLabels`` of the selector, which the set's PVCs get as labels."""
     labels: Mapping[str, str] = stateful_set["spec"]["selector"].get("matchLabels") or {}
     return labels

@@ -1,4 +1,5 @@
-"""What the controllers of volumes share: annotations, classes, and which volume fits a claim.
+"""Helpers that the storage controllers share: annotation names, storage classes, and the matching of PersistentVolumes (PVs) to claims
+(PVCs).
 
 Upstream: component-helpers/storage/volume (helpers.go, pv_helpers.go).
 """
@@ -37,7 +38,7 @@ def waits_for_consumer(claim: Object, storage_class: Object | None) -> bool:
 
 
 def is_bound_to(volume: Object, claim: Object) -> bool:
-    """Whether a volume is reserved for a claim (also by name only)."""
+    """Whether a PV's ``claimRef`` refers to the claim. A reference without a uid matches by namespace and name."""
     reference = volume["spec"].get("claimRef")
     if reference is None:
         return False
@@ -48,14 +49,14 @@ def is_bound_to(volume: Object, claim: Object) -> bool:
 
 
 def size_of(obj: Object) -> int:
-    """The bytes that a volume has or a claim asks for."""
+    """Return a PV's capacity or a PVC's requested size, in bytes."""
     spec = obj["spec"]
-    asked = (spec.get("capacity") or (spec.get("resources") or {}).get("requests") or {}).get("storage", "0")
-    return quantity.value(quantity.as_text(asked))
+    size = (spec.get("capacity") or (spec.get("resources") or {}).get("requests") or {}).get("storage", "0")
+    return quantity.value(quantity.as_text(size))
 
 
 def mismatch(volume: Object, claim: Object) -> str:
-    """Why a volume that a claim names does not satisfy it, empty if it does."""
+    """Return why the PV that a claim names does not satisfy the claim, or "" if it does."""
     if volume["metadata"].get("deletionTimestamp"):
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
     if size_of(volume) < size_of(claim):
@@ -64,10 +65,10 @@ def mismatch(volume: Object, claim: Object) -> str:
         return "storageClassName does not match"
     if (volume["spec"].get("volumeAttributesClassName") or "") != (claim["spec"].get("volumeAttributesClassName") or ""):
         return "volumeAttributesClassName does not match"
-    return _unfit(volume, claim)
+    return _mode_mismatch(volume, claim)
 
 
-def _unfit(volume: Object, claim: Object) -> str:
+def _mode_mismatch(volume: Object, claim: Object) -> str:
     """Return why a PV's volume mode or access modes do not satisfy a claim, or ""."""
     if volume["spec"].get("volumeMode", "Filesystem") != claim["spec"].get("volumeMode", "Filesystem"):
         return "incompatible volumeMode"
@@ -86,14 +87,14 @@ def best_match(claim: Object, volumes: Iterable[Object], delayed: bool) -> Objec
     best: Object | None = None
     best_key: tuple[int, bool, int] = (0, False, 0)
     for volume in volumes:
-        if volume["metadata"].get("deletionTimestamp") or size_of(volume) < size_of(claim) or _unfit(volume, claim):
+        if volume["metadata"].get("deletionTimestamp") or size_of(volume) < size_of(claim) or _mode_mismatch(volume, claim):
             continue
-        reserved = is_bound_to(volume, claim)
-        if not reserved and (delayed or not _is_free(volume) or class_of(volume) != class_of(claim)):
+        is_prebound = is_bound_to(volume, claim)
+        if not is_prebound and (delayed or not _is_free(volume) or class_of(volume) != class_of(claim)):
             continue
-        if not reserved and matches is not None and not matches(volume["metadata"].get("labels") or {}):
+        if not is_prebound and matches is not None and not matches(volume["metadata"].get("labels") or {}):
             continue
-        key = (len(volume["spec"].get("accessModes") or ()), not reserved, size_of(volume))
+        key = (len(volume["spec"].get("accessModes") or ()), not is_prebound, size_of(volume))
         if best is None or key < best_key:
             best, best_key = volume, key
     return best
@@ -110,10 +111,11 @@ def claims_of_pod(pod: Object) -> tuple[str, ...]:
     volumes = pod["spec"].get("volumes")
     if not volumes:
         return ()
-    namespace, found = pod["metadata"].get("namespace", ""), []
+    namespace = pod["metadata"].get("namespace", "")
+    keys = []
     for volume in volumes:
         if "persistentVolumeClaim" in volume:
-            found.append(f"{namespace}/{volume['persistentVolumeClaim']['claimName']}")
+            keys.append(f"{namespace}/{volume['persistentVolumeClaim']['claimName']}")
         elif "ephemeral" in volume:
-            found.append(f"{namespace}/{pod['metadata'].get('name', '')}-{volume['name']}")
-    return tuple(found)
+            keys.append(f"{namespace}/{pod['metadata'].get('name', '')}-{volume['name']}")
+    return tuple(keys)

@@ -1,6 +1,8 @@
-"""State of the simulated CSI drivers: used capacity, topology segments and operations in progress.
+"""The state of the simulated CSI drivers: used capacity, topology segments and operations in progress.
 
-Capacity and segments are derived views, updated incrementally from informer events.
+A *topology segment* is one value of a driver's topology label, such as a zone. A *supplied* CSIStorageCapacity is one that the user
+provided, for example in a cluster dump; annotations give its total size and the storage classes that share it. Informer events keep the
+used capacity and the segments up to date.
 """
 
 from collections import Counter
@@ -12,7 +14,7 @@ from kubesim.client.informer import looks_at
 from kubesim.controllers.volume import PROVISIONED_BY, VOLUMES, annotations_of
 from kubesim.types import Object
 
-Slot = tuple[str, str]  # (driver, topology segment); a segment is a value of the topology label, or "" without one
+DriverSegment = tuple[str, str]  # (driver name, topology segment); the segment is "" for a driver without a topology label
 
 
 def segment_of(volume: Object) -> str:
@@ -31,9 +33,9 @@ class Usage:
     """Provisioned bytes per topology segment, by driver and by class. O(1) per update and query."""
 
     def __init__(self) -> None:
-        self._bytes: Counter[Slot] = Counter()
-        self._class_bytes: Counter[tuple[str, str | None]] = Counter()  # None for all segments together
-        self._by_volume: dict[str, tuple[Slot, str, int]] = {}
+        self._bytes: Counter[DriverSegment] = Counter()
+        self._class_bytes: Counter[tuple[str, str | None]] = Counter()  # by (class, segment); segment None is the total
+        self._by_volume: dict[str, tuple[DriverSegment, str, int]] = {}  # PV name -> (driver and segment, class, bytes)
 
     def free_bytes(self, name: str, driver: StorageDriver, segment: str) -> int | None:
         """Return a driver's free bytes in a segment, or None if it is unlimited."""
@@ -51,21 +53,23 @@ class Usage:
     def note(self, volume: Object | None, name: str) -> None:
         """Record a volume's size, or release it with None. The provisioner calls this before the cache has the volume."""
         if name in self._by_volume:
-            slot, storage_class, size = self._by_volume.pop(name)
-            self._count(slot, storage_class, -size)
+            location, storage_class, size = self._by_volume.pop(name)
+            self._add_bytes(location, storage_class, -size)
         if volume is not None and PROVISIONED_BY in annotations_of(volume):
-            spec, slot = volume["spec"], (annotations_of(volume)[PROVISIONED_BY], segment_of(volume))
-            self._by_volume[name] = slot, spec.get("storageClassName", ""), quantity.value(spec.get("capacity", {}).get("storage", "0"))
-            self._count(*self._by_volume[name])
+            location = (annotations_of(volume)[PROVISIONED_BY], segment_of(volume))
+            storage_class = volume["spec"].get("storageClassName", "")
+            size = quantity.value(volume["spec"].get("capacity", {}).get("storage", "0"))
+            self._by_volume[name] = (location, storage_class, size)
+            self._add_bytes(location, storage_class, size)
 
-    def _count(self, slot: Slot, storage_class: str, size: int) -> None:
-        self._bytes[slot] += size
-        self._class_bytes[storage_class, slot[1]] += size
+    def _add_bytes(self, location: DriverSegment, storage_class: str, size: int) -> None:
+        self._bytes[location] += size
+        self._class_bytes[storage_class, location[1]] += size
         self._class_bytes[storage_class, None] += size
 
 
 class Provisioned(Usage):
-    """The usage of the volumes in the caches."""
+    """The storage usage of the PersistentVolumes in the informer cache."""
 
     def __init__(self, caches: Any) -> None:
         super().__init__()
@@ -77,7 +81,7 @@ class Provisioned(Usage):
 
 
 class Segments:
-    """The values of each node label, with how many nodes have them."""
+    """The values of each node label, with the number of nodes that have each. A driver's segments are the values of its label."""
 
     def __init__(self, caches: Any) -> None:
         self._counts: dict[str, dict[str, int]] = {}
@@ -88,15 +92,15 @@ class Segments:
         return sorted(self._counts.get(driver.topology_key, ())) if driver.topology_key else [""]
 
     def counts(self) -> dict[str, int]:
-        """How many values each label has."""
+        """Return the number of distinct values of each label."""
         return {label: len(values) for label, values in self._counts.items()}
 
     @looks_at("metadata.labels")
     def _on_node(self, key: str, old: Object | None, new: Object | None) -> None:
-        for node, step in ((old, -1), (new, 1)):
+        for node, change in ((old, -1), (new, 1)):
             for label, value in ((node or {"metadata": {}})["metadata"].get("labels") or {}).items():
                 values = self._counts.setdefault(label, {})
-                values[value] = values.get(value, 0) + step
+                values[value] = values.get(value, 0) + change
                 if not values[value]:
                     del values[value]
 
@@ -111,9 +115,9 @@ class Operations:
         """Whether an operation is under way."""
         return key in self._due_ns
 
-    def left_ns(self, key: str, now_ns: int, span_ns: int) -> int:
+    def left_ns(self, key: str, now_ns: int, duration_ns: int) -> int:
         """Return an operation's remaining time, starting it on the first call. Return 0, and forget it, once it is done."""
-        due_ns = self._due_ns.setdefault(key, now_ns + span_ns)
+        due_ns = self._due_ns.setdefault(key, now_ns + duration_ns)
         if due_ns > now_ns:
             return due_ns - now_ns
         del self._due_ns[key]

@@ -1,4 +1,4 @@
-"""The kinds of volume snapshots, which are custom resources: their definitions, and how controllers read them.
+"""The CustomResourceDefinitions of VolumeSnapshot, VolumeSnapshotClass and VolumeSnapshotContent, and a helper to read snapshots.
 
 Upstream: kubernetes-csi/external-snapshotter, client/config/crd.
 """
@@ -13,8 +13,8 @@ from kubesim.types import Object
 GROUP = "snapshot.storage.k8s.io"
 SNAPSHOTS, CONTENTS, CLASSES = (f"{plural}.{GROUP}" for plural in ("volumesnapshots", "volumesnapshotcontents", "volumesnapshotclasses"))
 QUANTITY = {"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": True}
-MOMENT = {"type": "string", "format": "date-time"}
-ERROR = mapping(message=TEXT, time=MOMENT)
+TIMESTAMP = {"type": "string", "format": "date-time"}
+ERROR = mapping(message=TEXT, time=TIMESTAMP)
 POLICY = {"type": "string", "enum": ["Delete", "Retain"]}
 REFERENCE = mapping(apiVersion=TEXT, fieldPath=TEXT, kind=TEXT, name=TEXT, namespace=TEXT, resourceVersion=TEXT, uid=TEXT)
 
@@ -25,10 +25,10 @@ def _one_of(first: str, second: str) -> Object:
     return {**mapping(**{first: TEXT, second: TEXT}), "x-kubernetes-validations": [rule]}
 
 
-def _define(kind: str, fields: dict[str, Any], **rest: Any) -> Object:
-    found = definition(kind, GROUP, "v1", fields, **rest)
-    found["metadata"]["annotations"] = {"api-approved.kubernetes.io": "https://github.com/kubernetes-csi/external-snapshotter/pull/814"}
-    return found
+def _define(kind: str, fields: dict[str, Any], **options: Any) -> Object:
+    crd = definition(kind, GROUP, "v1", fields, **options)
+    crd["metadata"]["annotations"] = {"api-approved.kubernetes.io": "https://github.com/kubernetes-csi/external-snapshotter/pull/814"}
+    return crd
 
 
 DEFINITIONS = (
@@ -38,7 +38,9 @@ DEFINITIONS = (
             "spec": mapping(
                 ("source",), source=_one_of("persistentVolumeClaimName", "volumeSnapshotContentName"), volumeSnapshotClassName=TEXT
             ),
-            "status": mapping(boundVolumeSnapshotContentName=TEXT, creationTime=MOMENT, error=ERROR, readyToUse=FLAG, restoreSize=QUANTITY),
+            "status": mapping(
+                boundVolumeSnapshotContentName=TEXT, creationTime=TIMESTAMP, error=ERROR, readyToUse=FLAG, restoreSize=QUANTITY
+            ),
         },
         columns=(
             ("ReadyToUse", "boolean", ".status.readyToUse"),
@@ -93,5 +95,5 @@ DEFINITIONS = (
 
 
 def snapshot_of(view: View, key: str) -> Object | None:
-    """A snapshot; None also in a cluster that has no such kind."""
+    """Return the VolumeSnapshot with this key, or None if it does not exist or its CRD is not installed."""
     return view.get(SNAPSHOTS, key) if SNAPSHOTS in view.derived(Discovery).custom else None
