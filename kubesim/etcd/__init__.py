@@ -1,7 +1,6 @@
-"""etcd: keys, transactions, watches and leases over the MVCC store, and Raft members that replicate them.
+"""An implementation of etcd: keys, transactions, watches and leases over the MVCC store, and the Raft members that replicate them.
 
-``kubesim.Store`` and the clients of ``kubesim.Quorum`` take and return the types that this package exports. A name is imported when it
-is first used.
+This package exports the types that ``kubesim.Store`` and the clients of ``kubesim.Quorum`` take and return. Each is imported on first use.
 """
 
 from importlib import import_module
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
     from kubesim.etcd.library.transactions import TxnResult as TxnResult
     from kubesim.etcd.library.watch import Watch as Watch
 
-_NAMES = {
+_NAMES_BY_MODULE = {
     "kubesim._core.store.plain_calls": "KeyValues",
     "kubesim._core.store.records": "KeyValue",
     "kubesim._core.store.revision_store": "Compacted FutureRevision",
@@ -39,7 +38,7 @@ _NAMES = {
     "kubesim.etcd.library.transactions": "Delete Get Key Put Range Txn TxnResult",
     "kubesim.etcd.library.watch": "Watch",
 }
-_HOMES = {name: module for module, names in _NAMES.items() for name in names.split()}
+_MODULE_BY_NAME = {name: module for module, names in _NAMES_BY_MODULE.items() for name in names.split()}
 __all__ = [
     "Compacted",
     "Delete",
@@ -65,6 +64,6 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     """Import a public name at its first use."""
-    if name not in _HOMES:
+    if name not in _MODULE_BY_NAME:
         raise AttributeError(f"module 'kubesim.etcd' has no attribute {name!r}")
-    return getattr(import_module(_HOMES[name]), name)
+    return getattr(import_module(_MODULE_BY_NAME[name]), name)

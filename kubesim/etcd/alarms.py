@@ -1,7 +1,7 @@
-"""Alarms and the space quota, which restrict a member when its backend is full or its data is corrupt.
+"""etcd's alarms and space quota, which make a member refuse requests when its backend database is full or its data is corrupt.
 
-There is no backend file, so its size is estimated from the stored records. As in etcd it grows with every write, a compaction frees space
-inside it, and only a defragmentation shrinks it.
+kubesim has no backend file, so the file's size is estimated from the stored records. As in etcd, the file grows with every write, a
+compaction frees space inside it, and only a defragmentation shrinks it.
 Upstream: etcd ``server/etcdserver/api/v3alarm``, ``server/storage/quota.go``, ``server/etcdserver/apply``.
 """
 
@@ -18,7 +18,7 @@ CORRUPT = "CORRUPT"
 KINDS = (NOSPACE, CORRUPT)
 
 QUOTA_BYTES = 2 << 30
-FILE_BYTES_MIN = 20 << 10  # of an empty backend
+FILE_BYTES_MIN = 20 << 10  # the size of an empty backend file
 RECORD_BYTES = 64  # the overhead of a record, beyond its key and value
 LEASE_COST_BYTES = 64
 PUT_COST_BYTES = 256
@@ -41,38 +41,40 @@ class CorruptCluster(EtcdError):
 class Alarms:
     """The active alarms. They are part of the replicated state."""
 
-    __slots__ = ("raised",)
+    __slots__ = ("active",)
 
     def __init__(self) -> None:
-        self.raised: dict[tuple[str, int], None] = {}  # (kind, member)
+        self.active: dict[tuple[str, int], None] = {}  # an ordered set of (kind, member ID)
 
     def has(self, kind: str) -> bool:
-        """Whether the alarm is on for any member."""
-        return any(kind == other for other, _ in self.raised)
+        """Whether an alarm of this kind is active for any member."""
+        return any(kind == other for other, _ in self.active)
 
     def listed(self, kind: str = "NONE") -> list[tuple[str, int]]:
-        """Return the alarms of a kind, of all kinds for NONE, by kind and member."""
-        return [alarm for alarm in sorted(self.raised, key=_order) if kind in ("NONE", alarm[0])]
+        """Return the active alarms of one kind, or of all kinds for "NONE", as sorted (kind, member ID) pairs."""
+        return [alarm for alarm in sorted(self.active, key=_sort_key) if kind in ("NONE", alarm[0])]
 
-    def activate(self, kind: str, member: int) -> tuple[str, int]:
-        """Turn an alarm on."""
-        self.raised[kind, member] = None
-        return kind, member
+    def activate(self, kind: str, member_id: int) -> tuple[str, int]:
+        """Activate an alarm and return it."""
+        self.active[kind, member_id] = None
+        return kind, member_id
 
-    def deactivate(self, kind: str, member: int) -> tuple[str, int] | None:
-        """Turn an alarm off; None: it was not on."""
-        if (kind, member) not in self.raised:
+    def deactivate(self, kind: str, member_id: int) -> tuple[str, int] | None:
+        """Deactivate an alarm and return it, or return None if it was not active."""
+        if (kind, member_id) not in self.active:
             return None
-        del self.raised[kind, member]
-        return kind, member
+        del self.active[kind, member_id]
+        return kind, member_id
 
 
-def _order(alarm: tuple[str, int]) -> tuple[int, int]:
-    return KINDS.index(alarm[0]) if alarm[0] in KINDS else len(KINDS), alarm[1]
+def _sort_key(alarm: tuple[str, int]) -> tuple[int, int]:
+    kind, member_id = alarm
+    kind_rank = KINDS.index(kind) if kind in KINDS else len(KINDS)
+    return kind_rank, member_id
 
 
 class Backend:
-    """The estimated size of the backend file. A ``quota_bytes`` of 0 is no quota."""
+    """The estimated size of the backend file, and how much of it is in use. A ``quota_bytes`` of 0 disables the quota."""
 
     __slots__ = ("file_bytes", "quota_bytes", "used_bytes")
 
@@ -80,12 +82,12 @@ class Backend:
         self.quota_bytes = QUOTA_BYTES
         self.used_bytes = self.file_bytes = FILE_BYTES_MIN
 
-    def wrote(self, size_bytes: int) -> None:
+    def add_write(self, size_bytes: int) -> None:
         """Add the size of a write."""
         self.used_bytes += size_bytes
         self.file_bytes = max(self.file_bytes, self.used_bytes)
 
-    def count(self, records: Iterable[KeyValue]) -> None:
+    def recount(self, records: Iterable[KeyValue]) -> None:
         """Recompute the size in use from all records, after a compaction or a start. O(records)."""
         self.used_bytes = FILE_BYTES_MIN + sum(
             RECORD_BYTES + len(record.key) + (len(record.value) if type(record.value) is bytes else 0) for record in records
@@ -96,6 +98,6 @@ class Backend:
         """Shrink the file to the size in use."""
         self.file_bytes = self.used_bytes
 
-    def has_room(self, cost_bytes: int) -> bool:
+    def fits_quota(self, cost_bytes: int) -> bool:
         """Whether a request of this size fits into the quota."""
         return not self.quota_bytes or self.file_bytes + cost_bytes < self.quota_bytes

@@ -1,8 +1,11 @@
-"""An etcd client on the simulated network: round robin over the members, with the retry rules of clientv3.
+"""An etcd client on the simulated network. It sends requests to the members in round robin order, with the retry rules of clientv3.
 
-A read that finds a member unavailable is retried at the next one. A write is retried only if the connection was refused, since only then is
-it certain that it was not executed. After a timeout, ``DeadlineExceeded``, a write may have taken effect. A watch resumes at another member
-after the last revision that it has received.
+A read that finds a member unavailable is retried at the next member. A write is retried only if the connection was refused, since only then
+is it certain that the write was not executed. A write that fails with ``DeadlineExceeded`` may have taken effect. When a member fails, its
+watches resume at another member, after the last revision that they received.
+
+Requests are the tuples of ``requests.py``, and watch messages are described in ``streams.py``. All timers of the client are background
+timers (``PRIORITY_STANDING``), which do not keep a simulation from being idle.
 
 Upstream: etcd ``client/v3/retry_interceptor.go``, ``retry.go``, ``watch.go``.
 """
@@ -20,12 +23,12 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
 
-REPEATABLE = frozenset(("get", "range", "count", "grant", "keep_alive", "revoke", "time_to_live", "member_list", "status"))
+RETRYABLE_KINDS = frozenset(("get", "range", "count", "grant", "keep_alive", "revoke", "time_to_live", "member_list", "status"))
 RETRIES_MAX = 100
 BACKOFF_NS = 25 * MILLISECOND  # after each round of all members
 BACKOFF_FACTOR_MAX = 16  # the pause doubles up to this factor while connections are refused
 
-AVOIDED_NS = 1 * SECOND  # gRPC's interval between attempts to reconnect
+PROBE_INTERVAL_NS = 1 * SECOND  # how often a failed member is probed; gRPC's interval between attempts to reconnect
 PROBE = ("status",)
 DISCONNECTS = (ConnectionRefused, ConnectionLost)
 
@@ -39,15 +42,17 @@ class _Call:
     request: Request
     done: Done
     serializable: bool
-    deadline_handle: int = 0
+    deadline_handle: int = 0  # the kernel's handle of the timeout; 0 once the call has ended
     attempt_count: int = 0
     backoff_factor: int = 1
-    attempt: int = 0  # the number of its last attempt; responses to earlier ones are ignored
+    attempt_id: int = 0  # the ID of the latest attempt; responses to earlier attempts are ignored
     endpoint: str = ""
 
 
 class Watch:
-    """A watch. ``on_changes(changes, revision)`` gets every change of the range once and in order; ``on_end(error)`` is called if it fails.
+    """A client's watch on a key range.
+
+    ``on_changes(changes, revision)`` receives every change in the range once and in order. ``on_end(error)`` is called if the watch fails.
     """
 
     def __init__(
@@ -62,15 +67,15 @@ class Watch:
         self._client = client
         self.key = key
         self.range_end = range_end
-        self.next_revision = next_revision  # 0: the next revision of the member that serves it
+        self.next_revision = next_revision  # the first revision not received yet; 0 means the serving member's next revision
         self.on_changes = on_changes
         self.on_end = on_end
         self.endpoint = ""
-        self.stream = 0
-        self.number = 0  # of the stream's last message; a gap means that one was lost
-        self.heard = False  # a message has arrived since the last check for silence
+        self.stream = 0  # the ID of the current stream; it changes whenever the watch is reopened
+        self.number = 0  # the sequence number of the stream's last message; a gap means that a message was lost
+        self.has_recent_message = False  # whether a message has arrived since ``_check_silence`` last ran
         self.backoff_factor = 1
-        self.timer = Timer(client.kernel)  # until the next check for silence
+        self.timer = Timer(client.kernel)  # schedules the next ``_check_silence``
 
     def cancel(self) -> None:
         """End the watch, without further callbacks."""
@@ -78,7 +83,7 @@ class Watch:
 
 
 class EtcdClient:
-    """A client at ``host``; ``endpoints`` are the members' hosts."""
+    """A client that runs on ``host``. ``endpoints`` are the members' hosts, and ``send(host, message)`` sends over the network."""
 
     def __init__(
         self, kernel: Kernel, host: str, endpoints: Sequence[str], send: Callable[[str, Any], object], timeout_ns: int = 10 * SECOND
@@ -89,74 +94,75 @@ class EtcdClient:
         self.host = host
         self.endpoints = list(endpoints)
         self.timeout_ns = timeout_ns
-        self.watch_silence_ns = 0  # a watch that is silent for so long is reopened; 0: never
-        self.is_healthy: Callable[[str], bool] | None = None  # a health check; members that fail it are used only if all do
+        self.watch_silence_ns = 0  # a watch that receives nothing for this long is reopened; 0 disables the check
+        self.is_healthy: Callable[[str], bool] | None = None  # unhealthy members are used only if no member is healthy
         self._send = send
-        self._position = 0
-        self._avoided: dict[str, Timer] = {}  # members that refused or timed out, until they respond; each with its next probe
-        self._number = 0
-        self._calls: dict[int, _Call] = {}  # by attempt
-        self._watches: dict[int, Watch] = {}  # by stream
+        self._round_robin_index = 0
+        self._avoided: dict[str, Timer] = {}  # failed member -> the timer of its next probe; it is avoided until it responds
+        self._last_id = 0  # attempts, probes and watch streams take their IDs from this counter
+        self._calls: dict[int, _Call] = {}  # by attempt ID
+        self._watches: dict[int, Watch] = {}  # by stream ID
 
     # -- requests
 
     def submit(self, request: Request, done: Done, serializable: bool = False) -> None:
-        """Send a request to a member and call ``done(answer, None)`` or ``done(None, error)`` once."""
+        """Send a request to a member, and call ``done(response, None)`` or ``done(None, error)`` once."""
         call = _Call(request, done, serializable)
-        call.deadline_handle = self.kernel.after(self.timeout_ns, self._give_up, call, priority=PRIORITY_STANDING)
+        call.deadline_handle = self.kernel.after(self.timeout_ns, self._time_out, call, priority=PRIORITY_STANDING)
         self._attempt(call)
 
     def _attempt(self, call: _Call) -> None:
         if not call.deadline_handle:
             return  # it has timed out
         call.attempt_count += 1
-        self._number += 1
-        call.attempt = self._number
-        self._calls[call.attempt] = call
+        self._last_id += 1
+        call.attempt_id = self._last_id
+        self._calls[call.attempt_id] = call
         call.endpoint = self._next_endpoint()
-        self._send(call.endpoint, ("request", call.attempt, call.request, call.serializable))
+        self._send(call.endpoint, ("request", call.attempt_id, call.request, call.serializable))
 
     def _next_endpoint(self) -> str:
-        """Round robin over the endpoints that are not avoided, or over all if all are."""
+        """Return the next endpoint in round robin order. Avoided endpoints are skipped, unless no other is left."""
         endpoints = self.endpoints
         if self.is_healthy is not None:
             endpoints = list(filter(self.is_healthy, endpoints)) or endpoints
         for _ in endpoints:
-            self._position += 1
-            endpoint = endpoints[self._position % len(endpoints)]
+            self._round_robin_index += 1
+            endpoint = endpoints[self._round_robin_index % len(endpoints)]
             if endpoint not in self._avoided:
                 return endpoint
-        self._position += 1
-        return endpoints[self._position % len(endpoints)]
+        self._round_robin_index += 1
+        return endpoints[self._round_robin_index % len(endpoints)]
 
     def _avoid(self, endpoint: str) -> None:
+        """Stop choosing a failed endpoint, and probe it until it responds."""
         if endpoint not in self._avoided:
             self._avoided[endpoint] = Timer(self.kernel)
             self._probe_later(endpoint)
 
     def _probe_later(self, endpoint: str) -> None:
-        self._avoided[endpoint].start(AVOIDED_NS, self._probe, endpoint)
+        self._avoided[endpoint].start(PROBE_INTERVAL_NS, self._probe, endpoint)
 
     def _probe(self, endpoint: str) -> None:
         """Try to reconnect in the background, as gRPC does."""
-        self._number += 1
-        self._send(endpoint, ("request", self._number, PROBE, True))
+        self._last_id += 1
+        self._send(endpoint, ("request", self._last_id, PROBE, True))
         self._probe_later(endpoint)
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
-        """Take a message from the network."""
-        kind, number = message[:2]
-        if kind == "answer":
+        """Handle a message from the member on the host ``source``."""
+        kind, number = message[:2]  # ``number`` is the ID of an attempt or of a watch stream
+        if kind == "answer":  # ("answer", attempt ID, response, error)
             if source in self._avoided:
                 self._avoided.pop(source).cancel()
-            self._answered(number, message[2], message[3])
+            self._on_response(number, message[2], message[3])
         elif kind == "refused":
-            self._answered(number, None, ConnectionRefused())
+            self._on_response(number, None, ConnectionRefused())
         elif number in self._watches:
             self._on_watch_message(self._watches[number], kind, message)
 
-    def _answered(self, attempt: int, answer: Any, error: Exception | None) -> None:
-        call = self._calls.pop(attempt, None)
+    def _on_response(self, attempt_id: int, response: Any, error: Exception | None) -> None:
+        call = self._calls.pop(attempt_id, None)
         if call is None:
             return
         if isinstance(error, DISCONNECTS):
@@ -164,10 +170,10 @@ class EtcdClient:
         if error is not None and call.attempt_count <= RETRIES_MAX and self.is_repeatable(call.request, error):
             if call.attempt_count % len(self.endpoints):
                 self._attempt(call)
-            else:
+            else:  # a round of all members is complete
                 self._back_off(call, error)
             return
-        self._finish(call, answer, error)
+        self._finish(call, response, error)
 
     def _back_off(self, call: _Call, error: Exception) -> None:
         factor = call.backoff_factor if isinstance(error, ConnectionRefused) else 1
@@ -177,19 +183,19 @@ class EtcdClient:
 
     @staticmethod
     def is_repeatable(request: Request, error: Exception) -> bool:
-        """Whether to retry at another member: a read if this one is unavailable, and a write only if the connection was refused."""
+        """Whether to retry at another member: always after a refused connection, and for ``RETRYABLE_KINDS`` after any Unavailable."""
         if isinstance(error, ConnectionRefused):
             return True
-        return request[0] in REPEATABLE and status_of(error)[0] == UNAVAILABLE
+        return request[0] in RETRYABLE_KINDS and status_of(error)[0] == UNAVAILABLE
 
-    def _finish(self, call: _Call, answer: Any, error: Exception | None) -> None:
+    def _finish(self, call: _Call, response: Any, error: Exception | None) -> None:
         self.kernel.cancel(call.deadline_handle)
         call.deadline_handle = 0
-        call.done(answer, error)
+        call.done(response, error)
 
-    def _give_up(self, call: _Call) -> None:
+    def _time_out(self, call: _Call) -> None:
         call.deadline_handle = 0
-        if self._calls.pop(call.attempt, None) is not None:
+        if self._calls.pop(call.attempt_id, None) is not None:
             self._avoid(call.endpoint)
         call.done(None, DeadlineExceeded())
 
@@ -202,25 +208,25 @@ class EtcdClient:
 
     @property
     def avoided(self) -> set[str]:
-        """The endpoints that it takes to be down."""
+        """The endpoints that the client considers down."""
         return set(self._avoided)
 
     @property
     def watches(self) -> list[Watch]:
-        """Its open watches."""
+        """The open watches."""
         return list(self._watches.values())
 
     def suspend_timers(self) -> None:
-        """Neither probe endpoints nor check watches until ``resume_timers``. The caller ensures that neither would change anything."""
+        """Stop probing endpoints and checking watches until ``resume_timers``. The caller ensures that these would have no effect."""
         for timer in (*self._avoided.values(), *(watch.timer for watch in self._watches.values())):
             timer.suspend()
 
     def resume_timers(self) -> None:
         """Undo ``suspend_timers``."""
         for timer in self._avoided.values():
-            timer.resume(AVOIDED_NS)
+            timer.resume(PROBE_INTERVAL_NS)
         for watch in self._watches.values():
-            watch.heard = True
+            watch.has_recent_message = True
             watch.timer.resume(self.watch_silence_ns)
 
     # -- watches
@@ -233,7 +239,7 @@ class EtcdClient:
         on_changes: Callable[[Sequence[Change], int], object] = lambda changes, revision: None,
         on_end: Callable[[Exception], object] = lambda error: None,
     ) -> Watch:
-        """Watch a range from ``start_revision`` on (0: from now). The watch moves to another member when its own fails."""
+        """Watch a range from ``start_revision``, or from now if that is 0. The watch moves to another member when its member fails."""
         watch = Watch(self, key, range_end, start_revision, on_changes, on_end)
         self._open(watch)
         self._check_silence(watch)
@@ -245,16 +251,16 @@ class EtcdClient:
             self._send(watch.endpoint, ("unwatch", watch.stream))
 
     def reopen_watches(self) -> None:
-        """Open each watch anew from its next revision, without waiting to notice that its member has lost it."""
+        """Reopen every watch at its next revision now, instead of waiting to detect that its member has dropped the stream."""
         for watch in list(self._watches.values()):
             self._open(watch)
 
     def _open(self, watch: Watch) -> None:
         self.unwatch(watch)
-        self._number += 1
-        watch.stream = self._number
+        self._last_id += 1
+        watch.stream = self._last_id
         watch.number = 0
-        watch.heard = True
+        watch.has_recent_message = True
         watch.endpoint = self._next_endpoint()
         self._watches[watch.stream] = watch
         self._send(watch.endpoint, ("watch", watch.stream, watch.key, watch.range_end, watch.next_revision))
@@ -268,12 +274,12 @@ class EtcdClient:
             return
         _, _, number, changes, revision_or_error = message
         if number <= watch.number:
-            return
+            return  # a duplicate
         if number != watch.number + 1:
             self._open(watch)  # a message was lost
             return
         watch.number = number
-        watch.heard = True
+        watch.has_recent_message = True
         watch.backoff_factor = 1
         if kind == "watched":
             if watch.next_revision == 0 or revision_or_error >= watch.next_revision:
@@ -290,31 +296,33 @@ class EtcdClient:
             self._open(watch)
 
     def _check_silence(self, watch: Watch) -> None:
+        """Reopen the watch at another member if it has received nothing since the last check, and schedule the next check."""
         if self.watch_silence_ns and watch.stream in self._watches:
-            if not watch.heard:
+            if not watch.has_recent_message:
                 self._avoid(watch.endpoint)
                 self._open(watch)
-            watch.heard = False
+            watch.has_recent_message = False
             watch.timer.start(self.watch_silence_ns, self._check_silence, watch)
 
 
-def run(verb: Generator[Request, Any, Any], submit: Callable[[Request, Done], object], done: Done) -> None:
-    """Run a generator that yields etcd requests, such as an apiserver's handler. etcd's errors are thrown into it.
+def run(handler: Generator[Request, Any, Any], submit: Callable[[Request, Done], object], done: Done) -> None:
+    """Run a generator that yields etcd requests, such as a request handler of the apiserver.
 
-    ``done`` gets its return value, or the exception that it raises.
+    Each request goes to ``submit``. Its response is sent into the generator, and its error is thrown into it. ``done`` receives the
+    generator's return value, or the exception that it raises.
     """
 
-    def step(answer: Any, error: Exception | None) -> None:
+    def resume(response: Any, error: Exception | None) -> None:
         try:
-            request = verb.send(answer) if error is None else verb.throw(error)
+            request = handler.send(response) if error is None else handler.throw(error)
         except StopIteration as stop:
             done(stop.value, None)
         except Exception as failure:
             done(None, failure)
         else:
-            submit(request, step)
+            submit(request, resume)
 
-    step(None, None)
+    resume(None, None)
 
 
 __all__ = ["ConnectionLost", "EtcdClient", "EtcdError", "Watch", "run"]

@@ -1,14 +1,14 @@
-"""A member's own clock, which may drift and be set wrong.
+"""The local clock of an etcd member, which a fault can make drift or jump relative to the simulation kernel's true time.
 
-``now_ns`` is the monotonic clock. Only the rate affects it, and ticks and leases use it, as Go's timers do. ``wall_ns`` also has the
-offset, and jumps when that is set.
+``now_ns`` is the monotonic clock, which only drift affects. Raft ticks and leases use it, as Go's timers do. ``wall_ns`` is the time of
+day. It also includes the offset, and so it jumps when the offset changes.
 """
 
 from collections.abc import Callable
 
 from kubesim.kernel.loop import Kernel
 
-PARTS = 1_000_000
+PARTS = 1_000_000  # the denominator of a rate in parts per million (ppm)
 RATE_PPM_MAX = 500_000
 
 
@@ -28,7 +28,7 @@ class MemberClock:
         self._kernel = kernel
         self.before_skew: Callable[[], object] = lambda: None
         self._since_ns = kernel.now_ns  # the kernel's time when the rate was last set
-        self._lead_ns = 0  # how far this clock was ahead of it then
+        self._lead_ns = 0  # how far this clock was ahead of the kernel's at that time
         self.rate_ppm = 0
         self.offset_ns = 0
 
@@ -43,7 +43,7 @@ class MemberClock:
         return self.now_ns + self.offset_ns
 
     def reading_ns(self, kernel_ns: int) -> int:
-        """Return what the monotonic clock reads at a time of the kernel since the last ``skew``."""
+        """Convert a time of the kernel to this monotonic clock. The time must not precede the last call of ``skew``."""
         return kernel_ns + self._lead_ns + (kernel_ns - self._since_ns) * self.rate_ppm // PARTS
 
     def skew(self, rate_ppm: int = 0, offset_ns: int = 0) -> None:

@@ -33,10 +33,10 @@ LINK = LinkProfile(latency_ns=250 * MICROSECOND, jitter_ns=250 * MICROSECOND)
 
 
 class EtcdCluster:
-    """Starts one member on each of ``hosts``, or ``member_count`` members on ``<name>-1`` and so on.
+    """Starts one member on each of ``hosts``, or ``member_count`` members on the hosts ``<name>-1``, ``<name>-2`` and so on.
 
-    ``in_turns``: all input that reaches a member in one instant is batched into one Raft step, which is cheaper with many clients.
-    ``skip_idle``: heartbeats that change nothing are computed and not sent, with the same outcome; see ``idle``.
+    With ``in_turns``, a member batches all input that arrives at the same virtual time into one Raft step, which is cheaper with many
+    clients. With ``skip_idle``, the heartbeats of an idle cluster are not sent, and their effect is computed later (see ``idle.py``).
     """
 
     def __init__(
@@ -54,9 +54,9 @@ class EtcdCluster:
         in_turns: bool = False,
         skip_idle: bool = True,
     ) -> None:
-        named = [f"{name}-{number}" for number in range(1, member_count + 1)] if hosts is None else list(hosts)
-        if not named:
-            raise ValueError(f"the cluster has {len(named)} members; expected at least 1")
+        member_hosts = [f"{name}-{number}" for number in range(1, member_count + 1)] if hosts is None else list(hosts)
+        if not member_hosts:
+            raise ValueError(f"the cluster has {len(member_hosts)} members; expected at least 1")
         self.kernel = kernel
         self.network = network
         self.name = name
@@ -67,21 +67,22 @@ class EtcdCluster:
         self.in_turns = in_turns
         self.machines: dict[str, Machine] = {}
         self._clients: list[str] = []
-        infos = [MemberInfo(member_id_of(host, TOKEN), host) for host in named]
+        infos = [MemberInfo(member_id_of(host, TOKEN), host) for host in member_hosts]
         for info in infos:
-            self._install(info, infos).member.bootstrap(infos)
+            self._add_machine(info, infos).member.bootstrap(infos)
         for machine in self.machines.values():
             machine.boot()
         self.idle = IdleSkipper(network, self.machines, self.settings)
         if skip_idle:
             self.idle.start()
 
-    def _install(self, info: MemberInfo, peers: Iterable[MemberInfo]) -> Machine:
+    def _add_machine(self, info: MemberInfo, peers: Iterable[MemberInfo]) -> Machine:
+        """Create a host with a stopped member and an empty disk, and link it to the other members and to the clients."""
         host = info.host
         machine = Machine(self.network, info, peers, Disk(self.kernel, host, self.disk_profile), self.settings, self.observer)
         if self.in_turns:
             member = machine.member
-            member.merges = True
+            member.merges_messages = True
             member.defer = Wakeup(self.kernel, partial(member.enter, member.end_turn)).set
         for other in self.machines:
             self.network.set_link(host, other, self.link)
@@ -94,7 +95,7 @@ class EtcdCluster:
 
     @property
     def hosts(self) -> list[str]:
-        """The members' hosts, also those of members that were removed."""
+        """The hosts of all members, including members that were removed."""
         return list(self.machines)
 
     def member(self, host: str) -> Member:
@@ -103,7 +104,7 @@ class EtcdCluster:
 
     @property
     def leader(self) -> Member | None:
-        """The running leader of the highest term, None: there is none."""
+        """The running leader with the highest term, or None."""
         leaders = [machine.member for machine in self.machines.values() if machine.member.is_leader]
         return max(leaders, key=lambda member: member.node.raft.term, default=None)
 
@@ -123,7 +124,7 @@ class EtcdCluster:
             self._connect(host, endpoint)
 
     def _connect(self, client: str, host: str) -> None:
-        # Like a TCP connection: no loss, duplication or reordering.
+        # Like a TCP connection, the link never loses, duplicates or reorders. With standing=False, idle detection waits for its messages.
         self.network.set_link(client, host, replace(self.link, loss=0.0, duplication=0.0, reorder=0.0, standing=False))
 
     def set_links(self, link: LinkProfile) -> None:
@@ -140,7 +141,7 @@ class EtcdCluster:
         """Start a member whose addition is committed, on a new host with an empty disk."""
         if host in self.machines:
             raise ValueError(f"host {host!r} has a member; expected a new host")
-        machine = self._install(MemberInfo(member_id, host), peers)
+        machine = self._add_machine(MemberInfo(member_id, host), peers)
         machine.boot()
         return machine.member
 
@@ -194,7 +195,7 @@ class EtcdCluster:
         self.network.cut(source, destination, one_way=one_way)
 
     def heal(self) -> None:
-        """End every fault: links, disks, clocks, pauses; members that are down start."""
+        """End all faults of links, disks and clocks, resume paused members, and restart stopped members."""
         self.network.heal()
         for host, machine in self.machines.items():
             machine.member.disk.mend()

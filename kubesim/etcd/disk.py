@@ -1,10 +1,10 @@
-"""A member's simulated disk: what was written, how long an fsync takes, and what survives a crash.
+"""The simulated disk of an etcd member. It models the write-ahead log, the latency of fsync, and what survives a crash.
 
-The write-ahead log is a list of records: snapshots, entries and hard states. Everything up to the last fsync survives a power failure. Of
-the later records a random prefix does, perhaps an empty one. Records are kept or lost whole, because a torn one would fail its checksum
-(``wal``). ``replay`` turns the records into the state that a member starts from.
+The log is a list of records: snapshots, entries and hard states. A power failure keeps all records up to the last fsync, and a random,
+possibly empty prefix of the later ones. A record is never kept in part, because a torn record would fail its checksum (see ``wal.py``).
+``replay`` turns the records into the state that a member starts from.
 
-``storage`` is what the member's Raft reads. It holds exactly what is known to be durable.
+The member's Raft reads ``Disk.storage``, to which entries and snapshots are added only once they are durable.
 """
 
 from collections.abc import Callable, Iterable
@@ -35,18 +35,23 @@ class Recovered(NamedTuple):
 
 
 def replay(records: Iterable[Record]) -> Recovered:
-    """Read a log from its start: a later entry replaces those from its index on, a later snapshot or hard state the earlier one."""
+    """Return the state that a log describes.
+
+    An entry replaces all earlier entries with the same or a higher index. A snapshot or a hard state replaces the previous one.
+    """
     snapshot, hard_state = EMPTY_SNAPSHOT, HardState()
     entries: list[Entry] = []
-    first = 1  # the index of entries[0]
+    first_index = 1  # the index of entries[0]
     for record in records:
         if type(record) is Entry:
             if not entries:
-                first = record.index
-            position = record.index - first
+                first_index = record.index
+            position = record.index - first_index
             if position < 0:
-                entries, position, first = [], 0, record.index
-            assert position <= len(entries), f"entry {record.index} follows {first + len(entries) - 1} in the log"
+                entries = []
+                position = 0
+                first_index = record.index
+            assert position <= len(entries), f"entry {record.index} follows {first_index + len(entries) - 1} in the log"
             del entries[position:]
             entries.append(record)
         elif type(record) is HardState:
@@ -54,13 +59,14 @@ def replay(records: Iterable[Record]) -> Recovered:
         else:
             assert type(record) is Snapshot, f"{record!r} in a log"
             snapshot = record
-            follows = first == record.index + 1  # the entries up to the snapshot were discarded
-            reaches = first <= record.index <= first + len(entries) - 1 and entries[record.index - first].term == record.term
-            if not (follows or reaches):
+            starts_after_snapshot = first_index == record.index + 1  # the entries up to the snapshot were discarded
+            position = record.index - first_index
+            contains_snapshot_entry = 0 <= position < len(entries) and entries[position].term == record.term
+            if not (starts_after_snapshot or contains_snapshot_entry):
                 entries = []  # the snapshot came from the leader, and replaces the log
     # The commit index may have survived a crash that lost the entries up to it.
-    last = max(entries[-1].index if entries else 0, snapshot.index)
-    hard_state = hard_state._replace(commit=min(max(hard_state.commit, snapshot.index), last))
+    last_index = max(entries[-1].index if entries else 0, snapshot.index)
+    hard_state = hard_state._replace(commit=min(max(hard_state.commit, snapshot.index), last_index))
     return Recovered(snapshot, entries, hard_state)
 
 
@@ -87,14 +93,14 @@ class Disk:
     def __init__(self, kernel: Kernel, name: str, profile: DiskProfile | None = None) -> None:
         self.profile = profile or DiskProfile()
         self.records: list[Record] = []
-        self.synced_count = 0
+        self.synced_count = 0  # how many of ``records`` are durable
         self.storage = DiskStorage()
         self._kernel = kernel
-        self._stream = kernel.rng(f"disk/{name}")
+        self._random = kernel.rng(f"disk/{name}")
         self._stalled_until_ns = 0
-        self._writing = 0  # the handle of the fsync in progress
+        self._fsync_handle = 0  # the kernel's handle of the fsync in progress, or 0
 
-    # -- the member's side
+    # -- writes
 
     def write(
         self,
@@ -104,7 +110,9 @@ class Disk:
         must_sync: bool,
         done: Callable[[], object],
     ) -> bool:
-        """Append the snapshot, the entries and the hard state. Returns True if they are being synced, and then calls ``done()`` afterwards.
+        """Append the snapshot, the entries and the hard state to the log.
+
+        Return True if an fsync was started, in which case ``done()`` is called when it ends. Otherwise ``done`` is never called.
         """
         records = self.records
         if snapshot is not None:
@@ -118,21 +126,22 @@ class Disk:
             if hard_state is not None:
                 self.storage.hard_state = hard_state
             return False
-        self._writing = self._kernel.at(self._end_ns(), self._synced, snapshot, entries, hard_state, done)
+        self._fsync_handle = self._kernel.at(self._fsync_end_ns(), self._synced, snapshot, entries, hard_state, done)
         return True
 
-    def _end_ns(self) -> int:
+    def _fsync_end_ns(self) -> int:
         profile = self.profile
-        jitter_ns = self._stream.between(0, profile.jitter_ns) if profile.jitter_ns else 0
+        jitter_ns = self._random.between(0, profile.jitter_ns) if profile.jitter_ns else 0
         return max(self._kernel.now_ns, self._stalled_until_ns) + profile.fsync_ns + jitter_ns
 
     def _synced(
         self, snapshot: Snapshot | None, entries: tuple[Entry, ...], hard_state: HardState | None, done: Callable[[], object]
     ) -> None:
+        """Finish an fsync and publish its records to ``storage``, or postpone both if the disk has stalled meanwhile."""
         if self._kernel.now_ns < self._stalled_until_ns:
-            self._writing = self._kernel.at(self._stalled_until_ns, self._synced, snapshot, entries, hard_state, done)
+            self._fsync_handle = self._kernel.at(self._stalled_until_ns, self._synced, snapshot, entries, hard_state, done)
             return
-        self._writing = 0
+        self._fsync_handle = 0
         self.synced_count = len(self.records)
         if hard_state is not None:
             self.storage.hard_state = hard_state
@@ -150,9 +159,9 @@ class Disk:
         if not storage.snapshot_state.index < index <= storage.last_index:
             return
         snapshot = storage.snapshot_state = make()
-        cut = index - keep_count
-        if cut > storage.first_index:
-            storage.compact(cut)
+        compact_index = index - keep_count
+        if compact_index > storage.first_index:
+            storage.compact(compact_index)
         unsynced = self.records[self.synced_count :]
         kept: list[Record] = list(storage.entries(storage.first_index, storage.last_index + 1))
         self.records = [*kept, snapshot, storage.hard_state]
@@ -163,11 +172,11 @@ class Disk:
 
     @property
     def is_stalled(self) -> bool:
-        """Whether a stall is in force."""
+        """Whether fsyncs are currently blocked by ``stall``."""
         return self._stalled_until_ns > self._kernel.now_ns
 
     def stall(self, duration_ns: int) -> None:
-        """Let no fsync finish for ``duration_ns``, including the one in progress."""
+        """Block all fsyncs for ``duration_ns``, including the one in progress."""
         self._stalled_until_ns = max(self._stalled_until_ns, self._kernel.now_ns + duration_ns)
 
     def mend(self) -> None:
@@ -176,16 +185,16 @@ class Disk:
 
     def crash(self, power_lost: bool = True) -> None:
         """Abort the fsync in progress. If the power is lost, only a random prefix of the unsynced records survives."""
-        if self._writing:
-            self._kernel.cancel(self._writing)
-            self._writing = 0
+        if self._fsync_handle:
+            self._kernel.cancel(self._fsync_handle)
+            self._fsync_handle = 0
         if power_lost:
             unsynced_count = len(self.records) - self.synced_count
-            kept_count = self._stream.below(unsynced_count + 1) if unsynced_count else 0
+            kept_count = self._random.below(unsynced_count + 1) if unsynced_count else 0
             del self.records[self.synced_count + kept_count :]
 
     def recover(self) -> Recovered:
-        """Read the log at a start, sync it, and load it into ``storage``."""
+        """Replay the log when the member starts, mark it as durable, and load it into a new ``storage``."""
         recovered = replay(self.records)
         self.synced_count = len(self.records)
         self.storage = DiskStorage()

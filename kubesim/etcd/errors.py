@@ -1,7 +1,7 @@
-"""etcd's errors: a gRPC code and the exact message, which real clients match on.
+"""The errors with which etcd refuses a request. Each has a gRPC status code and etcd's exact message, which real clients match on.
 
-Upstream: etcd ``api/v3rpc/rpctypes/error.go``. ``Compacted`` and ``FutureRevision`` come from the store with their revisions as
-attributes; ``status_of`` gives the code and message of these and of every ``EtcdError``.
+``Compacted`` and ``FutureRevision`` are defined by the store and do not derive from ``EtcdError``, but ``status_of`` handles them too.
+Upstream: etcd ``api/v3rpc/rpctypes/error.go``.
 """
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
@@ -60,7 +60,7 @@ class TooManyOperations(EtcdError):
 
 
 class DuplicateKey(EtcdError):
-    """A transaction may put one key twice, or put and delete it."""
+    """A branch of a transaction puts the same key twice, or both puts and deletes it."""
 
     message = "etcdserver: duplicate key given in txn request"
 

@@ -1,10 +1,10 @@
-"""Batches an apiserver's writes of one instant into one request, and so into one log entry.
+"""Batches the writes that an apiserver makes at the same virtual time into one etcd request, and so into one Raft log entry.
 
 Otherwise a thousand simultaneous writes would be a thousand entries for each member to handle. The writes of a batch are executed in order,
-and each has its own result. They are committed or lost together, as separate writes in one message nearly always are.
+and each has its own result. They are committed or lost together, as separate writes in one Raft message nearly always are.
 
-Concurrent grants of equal leases are merged too. Otherwise a caller that shares one lease among many keys would get one per write in
-flight.
+Identical lease grants that are in flight together are merged too. Otherwise a caller that shares one lease among many keys would get a new
+lease for each concurrent write. The request tuples are described in ``requests.py``.
 """
 
 from collections.abc import Callable
@@ -15,8 +15,8 @@ from kubesim.etcd.requests import Request
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
 
-WRITES = frozenset(("put_if", "put_each"))
-GATHERED_MAX = 500  # writes in one entry, unless one request has more
+BATCHED_KINDS = frozenset(("put_if", "put_each"))
+GATHERED_MAX = 500  # the most writes in one batch; a single larger request is not split
 
 
 class Gathering:
@@ -26,11 +26,11 @@ class Gathering:
         self._client = client
         self._unsent: list[tuple[Request, Done]] = []
         self._grants: dict[Request, list[Done]] = {}  # the grants in flight, and the callbacks of each
-        self._wakeup = Wakeup(kernel, self._send)
+        self._wakeup = Wakeup(kernel, self._send_unsent)
 
     def submit(self, request: Request, done: Done) -> None:
-        """Send a request. Compare-and-puts are batched with the others of this instant. ``done(answer, error)`` is called once."""
-        if request[0] in WRITES:
+        """Send a request, and call ``done(response, error)`` once. Conditional puts wait to be batched with simultaneous ones."""
+        if request[0] in BATCHED_KINDS:
             self._unsent.append((request, done))
             self._wakeup.set()
         elif request[0] == "grant":
@@ -39,11 +39,12 @@ class Gathering:
             self._client.submit(request, done)
 
     def clear(self) -> None:
-        """Drop the unsent writes and the pending grants, when the process ends."""
+        """Drop the unsent writes and the pending grants. Call this when the apiserver process ends."""
         self._unsent = []
         self._grants = {}
 
     def _grant(self, request: Request, done: Done) -> None:
+        """Send a lease grant, or share the result of an identical grant that is in flight."""
         grants = self._grants
         if request in grants:
             grants[request].append(done)
@@ -52,12 +53,12 @@ class Gathering:
 
         def granted(lease: Any, error: Exception | None) -> None:
             del grants[request]
-            for each in waiting:
-                each(lease, error)
+            for callback in waiting:
+                callback(lease, error)
 
         self._client.submit(request, granted)
 
-    def _send(self) -> None:
+    def _send_unsent(self) -> None:
         unsent, self._unsent = self._unsent, []
         batch: list[tuple[Request, Done]] = []
         count = 0
@@ -68,7 +69,7 @@ class Gathering:
                 batch, count = [], 0
             batch.append((request, done))
             count += size
-        if batch:  # else the process has ended meanwhile
+        if batch:  # it is empty if ``clear`` was called since the wakeup was scheduled
             self._send_batch(batch)
 
     def _send_batch(self, batch: list[tuple[Request, Done]]) -> None:
@@ -80,28 +81,28 @@ class Gathering:
             if request[0] == "put_each":
                 writes += request[1]
             else:
-                _, key, value, mod_revision, *lease = request
+                _, key, value, mod_revision, *lease = request  # a "put_if", whose lease is optional
                 writes.append((key, value, mod_revision, *(lease or (0,))))
-        self._client.submit(("put_each", tuple(writes)), _distributor(batch))
+        self._client.submit(("put_each", tuple(writes)), _batch_callback(batch))
 
 
-def _distributor(waiting: list[tuple[Request, Done]]) -> Callable[[Any, Exception | None], None]:
-    """Return the callback for a batch, which hands each request its own results."""
+def _batch_callback(waiting: list[tuple[Request, Done]]) -> Callable[[Any, Exception | None], None]:
+    """Return the callback for a batch, which splits the batch's results among the original requests."""
 
-    def done(answers: Any, error: Exception | None) -> None:
+    def done(results: Any, error: Exception | None) -> None:
         start = 0
-        for request, each in waiting:
+        for request, callback in waiting:
             if error is not None:
-                each(None, error)
+                callback(None, error)
             elif request[0] == "put_each":
-                each(answers[start : start + len(request[1])], None)
+                callback(results[start : start + len(request[1])], None)
                 start += len(request[1])
             else:
-                answer = answers[start]
+                result = results[start]
                 start += 1
-                if isinstance(answer, Exception):
-                    each(None, answer)
+                if isinstance(result, Exception):
+                    callback(None, result)
                 else:
-                    each(answer, None)
+                    callback(result, None)
 
     return done

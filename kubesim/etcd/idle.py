@@ -1,11 +1,12 @@
-"""Skips the heartbeats of an idle etcd cluster, without changing what happens afterwards.
+"""Skips the heartbeats of an idle simulated etcd cluster to save CPU time, without changing what happens afterwards.
 
-When the leader and the followers that hear it have equal logs, a round of heartbeats changes only a few counters and random streams.
-``IdleSkipper`` then suspends their ticks. It wakes them before the next input to Raft, before any fault, and before a lease can expire.
-On waking it computes those counters, advances the streams, and puts on the network the heartbeats that would be in flight. So the run
-equals the one without skipping to the nanosecond, also with drifting clocks. Only events of the same nanosecond may change their order.
+When the leader and the followers that it can reach have equal logs, a round of heartbeats changes only a few counters and the random number
+streams of the links. ``IdleSkipper`` then suspends the Raft ticks of these members; this state is called asleep. It wakes them before the
+next input to Raft, before any fault, and before a lease can expire. On waking it computes the counters, advances the streams, and sends the
+heartbeats that would be in flight. The run therefore equals a run without skipping to the nanosecond, even with drifting clocks. Only
+events of the same nanosecond may change their order.
 
-Members that do not hear the leader keep ticking. Nothing is skipped without a leader, over lossy or very slow links, or while a member
+Members that the leader cannot reach keep ticking. Nothing is skipped without a leader, over lossy or very slow links, or while a member
 that receives heartbeats is paused.
 """
 
@@ -19,8 +20,8 @@ from kubesim.etcd.raft import FOLLOWER, NONE, REPLICATE, Message, Progress, mess
 from kubesim.kernel.network import Link, LinkProfile, Network
 from kubesim.kernel.timer import Timer, done_until_ns
 
-# Heartbeat intervals between two checks for idleness: enough for two ticks of the slowest clock, and no whole number, so that the
-# checks do not keep meeting a heartbeat in flight.
+# The time between two checks for idleness, in heartbeat intervals. It covers two ticks of the slowest clock. It is not a whole number,
+# so that the checks do not always coincide with a heartbeat in flight.
 CHECK_HEARTBEATS = 4.37
 
 
@@ -28,7 +29,7 @@ class Peer(NamedTuple):
     """A host that the leader's heartbeats reach. Its member may be stopped."""
 
     member: Member
-    progress: Progress
+    progress: Progress  # the leader's replication state for this member
     outbound: Link  # from the leader
     inbound: Link  # to the leader
 
@@ -39,7 +40,7 @@ class Peer(NamedTuple):
 
 
 class IdleSkipper:
-    """Watches the members on ``machines``, by host, and suspends their ticks while they are idle."""
+    """Checks the members periodically, and suspends their ticks while they are idle. ``machines`` is keyed by host."""
 
     def __init__(self, network: Network, machines: Mapping[str, Machine], settings: MemberSettings) -> None:
         self._network = network
@@ -48,8 +49,8 @@ class IdleSkipper:
         self._settings = settings
         self._interval_ns = int(settings.heartbeat_ns * CHECK_HEARTBEATS)
         self._timer = Timer(network.kernel)  # the next check, or while asleep the next lease expiry
-        self._last_index = 0  # of the leader's log at the last check; 0 after a fault
-        self._leader: Machine | None = None  # set while asleep
+        self._last_index = 0  # the last index of the leader's log at the previous check; 0 after a fault
+        self._leader: Machine | None = None  # the leader's machine while asleep, and otherwise None
         self._peers: list[Peer] = []
 
     def start(self) -> None:
@@ -65,10 +66,14 @@ class IdleSkipper:
     def is_steady(self) -> bool:
         """Whether there is a leader that all running members follow, and will remain so until the next fault."""
         leader = self._leader or self._find_leader()
-        peers = None if leader is None else self._peers if self.is_asleep else self._idle_peers(leader)
+        if leader is None:
+            return False
+        peers = self._peers if self.is_asleep else self._idle_peers(leader)
         if peers is None:
             return False
-        return sum(peer.responds for peer in peers) + 1 == sum(machine.member.is_running for machine in self._machines.values())
+        follower_count = sum(peer.responds for peer in peers)
+        running_count = sum(machine.member.is_running for machine in self._machines.values())
+        return follower_count + 1 == running_count
 
     def _before_fault(self) -> None:
         self.wake()
@@ -77,13 +82,14 @@ class IdleSkipper:
     # -- falling asleep
 
     def _check(self) -> None:
+        """Fall asleep if the leader's log has not grown since the last check, no lease expires soon, and all peers are idle."""
         self._timer.start(self._interval_ns, self._check)
         leader = self._find_leader()
         previous_index = self._last_index
         self._last_index = 0 if leader is None else leader.member.node.raft.log.last_index
         if leader is None or self._last_index != previous_index:
             return
-        expiry_ns = leader.service.leasing.next_expiry_in_ns()
+        expiry_ns = leader.service.lease_manager.next_expiry_in_ns()
         if expiry_ns is not None and expiry_ns < 2 * self._interval_ns:
             return
         peers = self._idle_peers(leader)
@@ -95,9 +101,9 @@ class IdleSkipper:
         return leaders[0] if len(leaders) == 1 else None
 
     def _idle_peers(self, machine: Machine) -> list[Peer] | None:
-        """Return the hosts that the leader reaches if all its future heartbeats would change nothing, and otherwise None."""
+        """Return the peers of the leader on ``machine``, or None if a future heartbeat could change anything."""
         leader, raft = machine.member, machine.member.node.raft
-        if not (leader.is_idle and leader.is_trusted and machine.service.leasing.is_primary and raft.tracker.quorum_active()):
+        if not (leader.is_idle and leader.is_trusted and machine.service.lease_manager.is_primary and raft.tracker.quorum_active()):
             return None
         if raft.transferee != NONE or raft.read_only.pending or raft.log.committed != raft.log.last_index:
             return None
@@ -112,32 +118,34 @@ class IdleSkipper:
                 continue
             outbound, inbound = self._network.link(machine.host, host), self._network.link(host, machine.host)
             peer = Peer(self._machines[host].member, progress, outbound, inbound)
-            if peer.member.member_id != member_id or not self._is_idle(leader, peer):
+            if peer.member.member_id != member_id or not self._is_peer_idle(leader, peer):
                 return None
             if outbound.is_open:
                 peers.append(peer)
         return peers
 
-    def _is_idle(self, leader: Member, peer: Peer) -> bool:
-        if not (_is_plain(peer.outbound, leader) and _is_plain(peer.inbound, leader)):
+    def _is_peer_idle(self, leader: Member, peer: Peer) -> bool:
+        """Whether further heartbeats would leave both the peer and the leader's view of it unchanged."""
+        if not (_is_predictable(peer.outbound, leader) and _is_predictable(peer.inbound, leader)):
             return False
         if peer.progress.recently_active != (peer.outbound.is_open and peer.responds):
-            return False  # the next quorum check, or the next response, would change that
+            return False  # the next quorum check, or the next response, would change ``recently_active``
         if not (peer.outbound.is_open and peer.member.is_running):
             return True
-        own, raft, progress = leader.node.raft, peer.member.node.raft, peer.progress
-        follows = raft.role == FOLLOWER and raft.lead == own.id and raft.term == own.term
-        has_everything = progress.match == raft.log.committed == own.log.last_index
+        leader_raft, raft = leader.node.raft, peer.member.node.raft
+        progress = peer.progress
+        follows_leader = raft.role == FOLLOWER and raft.lead == leader_raft.id and raft.term == leader_raft.term
+        is_caught_up = progress.match == raft.log.committed == leader_raft.log.last_index
         is_replicating = progress.state == REPLICATE and not progress.append_paused
-        # At most two of the leader's periods lie between two heartbeats, since a delay is shorter than one.
+        # Heartbeats arrive at most two of the leader's tick periods apart, since the link's delay is shorter than one period.
         never_times_out = 2 * leader.tick_period_ns // peer.member.tick_period_ns + 1 < self._settings.election_ticks
-        return follows and has_everything and is_replicating and never_times_out and peer.member.is_idle
+        return follows_leader and is_caught_up and is_replicating and never_times_out and peer.member.is_idle
 
     def _sleep(self, leader: Machine, peers: list[Peer], expiry_ns: int | None) -> None:
         self._leader = leader
         self._peers = peers
         leader.member.suspend_ticks(self.wake)
-        leader.service.leasing.suspend()
+        leader.service.lease_manager.suspend()
         for peer in peers:
             # Other messages on these links draw from the same random streams as the heartbeats.
             peer.outbound.before_send = peer.inbound.before_send = self.wake
@@ -156,50 +164,51 @@ class IdleSkipper:
             return
         leader, self._leader = self._leader, None
         raft = leader.member.node.raft
-        leader.service.leasing.resume()
-        rounds = leader.member.resume_ticks()
-        raft.election_elapsed = (raft.election_elapsed + len(rounds)) % self._settings.election_ticks
-        has_checked_quorum = bool(rounds) and raft.election_elapsed == 0
+        leader.service.lease_manager.resume()
+        round_times_ns = leader.member.resume_ticks()
+        raft.election_elapsed = (raft.election_elapsed + len(round_times_ns)) % self._settings.election_ticks
+        has_checked_quorum = bool(round_times_ns) and raft.election_elapsed == 0
         for peer in self._peers:
             peer.outbound.before_send = peer.inbound.before_send = None
-            has_responded = self._catch_up(leader.member, peer, rounds)
+            has_responded = self._catch_up(leader.member, peer, round_times_ns)
             if has_checked_quorum:
                 peer.progress.recently_active = has_responded
         self._timer.start(self._interval_ns, self._check)
 
-    def _catch_up(self, leader: Member, peer: Peer, rounds: range) -> bool:
-        """Account for the heartbeats that were due at the times ``rounds``. Return whether the last one has been answered."""
-        done_ns = done_until_ns(self._kernel)
+    def _catch_up(self, leader: Member, peer: Peer, round_times_ns: range) -> bool:
+        """Apply the effects of the heartbeats that were due at ``round_times_ns``. Return whether the last response has arrived."""
+        done_ns = done_until_ns(self._kernel)  # messages that arrive by this time count as delivered
         raft, follower = leader.node.raft, peer.member
         commit = min(peer.progress.match, raft.log.committed)
         heartbeat = Message(messages.HEARTBEAT, follower.member_id, raft.id, raft.term, commit=commit)
         response = Message(messages.HEARTBEAT_RESPONSE, raft.id, follower.member_id, raft.term)
-        # The last round may be incomplete, and then the one before says when the follower last heard the leader.
-        peer.outbound.skip(len(rounds[:-2]))
-        peer.inbound.skip(len(rounds[:-2]) if peer.responds else 0)
-        heard_ns, has_responded = None, False
-        for sent_ns in rounds[-2:]:
+        # Replay the last two rounds: if the last heartbeat is still in flight, the one before it was the last to reach the follower.
+        peer.outbound.skip(len(round_times_ns[:-2]))
+        peer.inbound.skip(len(round_times_ns[:-2]) if peer.responds else 0)
+        last_arrival_ns, has_responded = None, False
+        for sent_ns in round_times_ns[-2:]:
             arrival_ns = peer.outbound.send_backdated(sent_ns, done_ns, heartbeat)
             has_responded = False
             if arrival_ns <= done_ns:
-                heard_ns = arrival_ns
-                has_responded = peer.responds and peer.inbound.send_backdated(arrival_ns, done_ns, response) <= done_ns
+                last_arrival_ns = arrival_ns
+                if peer.responds:
+                    has_responded = peer.inbound.send_backdated(arrival_ns, done_ns, response) <= done_ns
         if follower.is_running:
-            _count_ticks(follower, heard_ns)
+            _count_ticks(follower, last_arrival_ns)
         return has_responded
 
 
-def _count_ticks(follower: Member, heard_ns: int | None) -> None:
+def _count_ticks(follower: Member, last_arrival_ns: int | None) -> None:
     """Resume a follower's ticks, and count those since the last heartbeat towards its election timeout."""
     ticks, raft = follower.resume_ticks(), follower.node.raft
-    if heard_ns is None:
+    if last_arrival_ns is None:
         raft.election_elapsed += len(ticks)
     else:
-        raft.election_elapsed = len(ticks) - bisect_right(ticks, heard_ns)
+        raft.election_elapsed = len(ticks) - bisect_right(ticks, last_arrival_ns)
 
 
-def _is_plain(link: Link, leader: Member) -> bool:
-    """Whether the link is empty, treats all messages alike, and is so fast that rounds of heartbeats never overlap."""
+def _is_predictable(link: Link, leader: Member) -> bool:
+    """Whether the link is empty, never loses, duplicates or reorders, and is so fast that rounds of heartbeats never overlap."""
     profile: LinkProfile = link.profile
     if link.in_flight or profile.loss or profile.duplication or profile.reorder:
         return False

@@ -1,10 +1,10 @@
-"""etcd's range, put and delete requests with all their options. ``txn.py`` combines them.
+"""Validates and executes etcd's range, put and delete requests, with all their options. ``txn.py`` combines them into transactions.
 
-Requests and responses are named tuples with etcd's field names. A revision of 0 or less means now, and a ``range_end`` of None one key.
-They are executed against a ``State``; time, encodings and permissions are handled elsewhere.
+Requests and responses are named tuples with etcd's field names. A revision of 0 or less means the current one, and a ``range_end`` of None
+selects a single key. Requests are executed against a member's ``State``; time, encodings and permissions are handled elsewhere.
 
 Upstream: etcd ``server/etcdserver/txn/{range,put,delete}.go`` and ``api/v3rpc/key.go``. Differs: ties in a sorted range keep key order,
-where etcd's sort is unstable above twelve keys.
+whereas etcd's sort is unstable above twelve keys.
 """
 
 from collections.abc import Callable
@@ -59,7 +59,10 @@ class DeleteRequest(NamedTuple):
 
 
 class RangeResponse(NamedTuple):
-    """``count`` ignores the filters and the limit, ``more`` says that the limit was reached, and ``revision`` is the store's."""
+    """The result of a range request.
+
+    ``count`` ignores the filters and the limit. ``more`` is true if the limit cut off keys. ``revision`` is the store's current revision.
+    """
 
     kvs: list[KeyValue]
     count: int  # type: ignore[assignment]  # etcd's name; it hides tuple.count
@@ -68,14 +71,14 @@ class RangeResponse(NamedTuple):
 
 
 class PutResponse(NamedTuple):
-    """``previous`` is the key-value that was replaced."""
+    """The result of a put. ``previous`` is the key-value that was replaced."""
 
     revision: int
     previous: KeyValue | None
 
 
 class DeleteResponse(NamedTuple):
-    """``previous`` has the deleted key-values, in key order."""
+    """The result of a delete. ``previous`` has the deleted key-values, in key order."""
 
     revision: int
     deleted: int
@@ -115,27 +118,28 @@ def check_delete(request: DeleteRequest) -> None:
 def execute_range(state: State, request: RangeRequest) -> RangeResponse:
     """Execute a range request. Raises Compacted, FutureRevision.
 
-    With a sort order or a filter the whole range is read. With a sort target but no order, etcd reads only ``limit`` + 1 keys and sorts
-    those; so does this.
+    With a sort order or a filter, the whole range is read. With a sort target but no order, only ``limit`` + 1 keys are read and sorted, as
+    in etcd.
     """
     order, target = request.sort_order, request.sort_target
     limit = max(request.limit, 0)
     has_filter = any((request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision))
     is_sorted = target != "KEY" or order == "DESCEND"
     if order != "NONE" or has_filter or not limit:
-        read_max = 0
+        store_limit = 0  # no limit
     else:
-        read_max = limit + 1 if is_sorted else limit
-    found = state.store.range(request.key, request.range_end, request.revision, read_max, request.count_only)
-    if request.count_only or not (is_sorted or has_filter or read_max < limit):
+        store_limit = limit + 1 if is_sorted else limit
+    found = state.store.range(request.key, request.range_end, request.revision, store_limit, request.count_only)
+    if request.count_only or not (is_sorted or has_filter or store_limit < limit):
         return RangeResponse(found.kvs, found.count, found.more, found.revision)
-    kvs = [record for record in found.kvs if _within(record, request)] if has_filter else found.kvs
+    kvs = [record for record in found.kvs if _passes_filters(record, request)] if has_filter else found.kvs
     if is_sorted:
         kvs = sorted(kvs, key=SORT_KEYS[target], reverse=order == "DESCEND")
-    return RangeResponse(kvs[:limit] if limit else kvs, found.count, 0 < limit < len(kvs), found.revision)
+    has_more = 0 < limit < len(kvs)
+    return RangeResponse(kvs[:limit] if limit else kvs, found.count, has_more, found.revision)
 
 
-def _within(record: KeyValue, request: RangeRequest) -> bool:
+def _passes_filters(record: KeyValue, request: RangeRequest) -> bool:
     return (
         request.min_mod_revision <= record.mod_revision
         and request.min_create_revision <= record.create_revision

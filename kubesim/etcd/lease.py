@@ -1,7 +1,7 @@
-"""Leases: sets of keys that are deleted together unless the lease is renewed in time. The caller supplies the time.
+"""etcd's leases. A lease is a set of keys that are deleted together unless it is renewed in time. The caller supplies the current time.
 
-A keep-alive only moves the lease's deadline; its entry in the heap of deadlines is corrected when it comes up. Attaching a key is one
-append, and detaching costs nothing: a key's newest record names its lease, so stale attachments are filtered out when they are read.
+A keep-alive only moves the lease's deadline. The lease's entry in the heap of deadlines is corrected when it reaches the top. Attaching a
+key is one append, and detaching costs nothing: a key's newest record names its lease, so stale keys are filtered out when they are read.
 
 Upstream: etcd ``server/lease/lessor.go``.
 """
@@ -15,8 +15,8 @@ from kubesim.kernel.time import SECOND
 
 TTL_SECONDS_MIN = 2  # upstream: ceil(1.5 × election timeout), 1,000 ms by default
 TTL_SECONDS_MAX = 9_000_000_000
-KEYS_SWEPT_MIN = 1_024
-EXPIRED_PER_SECOND_MAX = 750  # after a leader change; 3/4 of etcd's rate of revocations
+KEYS_SWEPT_MIN = 1_024  # a lease's list of keys is not swept for stale keys until it is longer than this
+EXPIRED_PER_SECOND_MAX = 750  # the limit after a leader change; 3/4 of etcd's rate of revocations
 
 
 class LeaseRecord(NamedTuple):
@@ -28,7 +28,7 @@ class LeaseRecord(NamedTuple):
 
 
 class Lease:
-    """One lease. ``keys`` has an entry for each put with it, including keys that were since deleted or moved to another lease."""
+    """One lease. ``keys`` has an entry for each put with this lease, even if the key was since deleted or given another lease."""
 
     __slots__ = ("deadline_ns", "keys", "lease_id", "sweep_count", "ttl_seconds")
 
@@ -49,7 +49,7 @@ class Leases:
     def __init__(self, store: RevisionStore) -> None:
         self._store = store
         self.by_id: dict[int, Lease] = {}
-        self._checks: list[tuple[int, int]] = []  # a heap of (time, lease ID); the lease cannot expire before that time
+        self._expiry_heap: list[tuple[int, int]] = []  # a heap of (time, lease ID); the lease cannot expire before that time
 
     def __contains__(self, lease_id: int) -> bool:
         return lease_id in self.by_id
@@ -66,11 +66,11 @@ class Leases:
         ttl_seconds = max(ttl_seconds, TTL_SECONDS_MIN)
         lease = Lease(lease_id, ttl_seconds, now_ns + ttl_seconds * SECOND)
         self.by_id[lease_id] = lease
-        heappush(self._checks, (lease.deadline_ns, lease_id))
+        heappush(self._expiry_heap, (lease.deadline_ns, lease_id))
         return lease
 
     def keep_alive(self, lease_id: int, now_ns: int) -> int:
-        """Renew a lease and return its TTL in seconds; 0 if it is unknown or has expired. O(1)."""
+        """Renew a lease and return its TTL in seconds. Return 0 if the lease is unknown or has expired. O(1)."""
         lease = self.by_id.get(lease_id)
         if lease is None or lease.deadline_ns <= now_ns:
             return 0
@@ -89,7 +89,7 @@ class Leases:
             lease.sweep_count = max(2 * len(lease.keys), KEYS_SWEPT_MIN)
 
     def keys(self, lease_id: int) -> list[bytes]:
-        """Return the keys that are attached now, in key order; none for an unknown lease."""
+        """Return the keys that are attached now, in key order. An unknown lease has no keys."""
         lease = self.by_id.get(lease_id)
         if lease is None:
             return []
@@ -107,7 +107,7 @@ class Leases:
         return self._store.commit()
 
     def time_to_live(self, lease_id: int, now_ns: int) -> tuple[int, int]:
-        """Return (seconds left rounded down, granted TTL); (-1, 0) for an unknown lease."""
+        """Return (seconds left, rounded down; granted TTL), or (-1, 0) for an unknown lease."""
         lease = self.by_id.get(lease_id)
         if lease is None:
             return -1, 0
@@ -120,21 +120,21 @@ class Leases:
     def expired(self, now_ns: int) -> list[int]:
         """Return the expired leases in the order of their deadlines, once each. The caller revokes them. O(log n) per lease checked."""
         found = []
-        while self._checks and self._checks[0][0] <= now_ns:
-            _, lease_id = heappop(self._checks)
+        while self._expiry_heap and self._expiry_heap[0][0] <= now_ns:
+            _, lease_id = heappop(self._expiry_heap)
             lease = self.by_id.get(lease_id)
             if lease is None:
                 continue
             if lease.deadline_ns <= now_ns:
                 found.append((lease.deadline_ns, lease_id))
             else:
-                heappush(self._checks, (lease.deadline_ns, lease_id))
+                heappush(self._expiry_heap, (lease.deadline_ns, lease_id))
         return [lease_id for _, lease_id in sorted(found)]
 
     def check_again(self, lease_id: int, time_ns: int) -> None:
         """Have ``expired`` check a lease again at ``time_ns``, in case its revocation fails. O(log n)."""
         if lease_id in self.by_id:
-            heappush(self._checks, (time_ns, lease_id))
+            heappush(self._expiry_heap, (time_ns, lease_id))
 
     def promote(self, now_ns: int, extension_ns: int) -> None:
         """Restart all TTLs and add ``extension_ns``, since a new leader does not know when they were renewed. O(n log n).
@@ -142,23 +142,23 @@ class Leases:
         If more than EXPIRED_PER_SECOND_MAX would expire in one second, they are spread out to that rate.
         """
         ordered = sorted(self.by_id.values(), key=lambda lease: (lease.ttl_seconds, lease.lease_id))
-        window_ns = next_window_ns = 0
-        count = 0
+        window_ns = next_window_ns = 0  # the range of TTLs whose leases count as expiring together
+        window_count = 0
         for lease in ordered:
             ttl_ns = lease.ttl_seconds * SECOND
-            if not count or ttl_ns > next_window_ns:
-                window_ns, next_window_ns, count = ttl_ns, ttl_ns + SECOND, 0
-            count += 1
-            surplus = max(count - EXPIRED_PER_SECOND_MAX, 0)
+            if not window_count or ttl_ns > next_window_ns:
+                window_ns, next_window_ns, window_count = ttl_ns, ttl_ns + SECOND, 0
+            window_count += 1
+            surplus = max(window_count - EXPIRED_PER_SECOND_MAX, 0)
             delay_ns = max(surplus * SECOND // EXPIRED_PER_SECOND_MAX - (ttl_ns - window_ns), 0)
             next_window_ns = max(next_window_ns, window_ns + delay_ns)
             lease.deadline_ns = now_ns + ttl_ns + extension_ns + delay_ns
-        self._checks = [(lease.deadline_ns, lease.lease_id) for lease in ordered]
-        heapify(self._checks)
+        self._expiry_heap = [(lease.deadline_ns, lease.lease_id) for lease in ordered]
+        heapify(self._expiry_heap)
 
     def dump(self) -> list[LeaseRecord]:
         """Return the replicated part of all leases, by ID."""
-        return [LeaseRecord(number, self.by_id[number].ttl_seconds, tuple(self.keys(number))) for number in sorted(self.by_id)]
+        return [LeaseRecord(lease_id, self.by_id[lease_id].ttl_seconds, tuple(self.keys(lease_id))) for lease_id in sorted(self.by_id)]
 
     def load(self, records: list[LeaseRecord], now_ns: int) -> None:
         """Add leases from a dump, each with its whole TTL from now. Raises LeaseExists."""
@@ -167,4 +167,4 @@ class Leases:
 
     def next_check_ns(self) -> int | None:
         """When ``expired`` should next be called, or None without leases. Never later than the earliest deadline."""
-        return self._checks[0][0] if self._checks else None
+        return self._expiry_heap[0][0] if self._expiry_heap else None

@@ -1,8 +1,9 @@
-"""Leases in a cluster. Only the leader knows their deadlines, so it alone renews them and revokes the expired ones.
+"""Expires and renews leases in a cluster of several members. Only the leader tracks deadlines, so other members forward renewals to it.
 
-A new leader takes over once it has applied all entries of older terms: it restarts every TTL and adds an election timeout. Every 500 ms it
-proposes to revoke the expired leases, and it repeats a lost proposal after 3 s. A leader that has missed three ticks, because it was paused
-or hung in an fsync, may have been deposed without noticing. It has a quorum confirm it before it renews or revokes.
+A new leader takes over the leases once it has applied all entries of older terms. It restarts every TTL and adds an election timeout. Every
+500 ms it proposes to revoke the expired leases, and it repeats a lost proposal after 3 s. A leader that has missed three ticks, because it
+was paused or blocked in an fsync, may have been deposed without noticing (``Member.is_trusted`` is false). It confirms its leadership with
+a quorum before it renews or revokes a lease.
 
 Upstream: etcd ``server/lease/lessor.go``, ``server/etcdserver/v3_server.go`` (LeaseRenew), ``server.go`` (revokeExpiredLeases).
 """
@@ -25,25 +26,25 @@ Done = Callable[[Any, Exception | None], object]
 
 
 class Leasing:
-    """One member's part in leases: expiry while it leads, and forwarding to the leader while it does not."""
+    """The lease handling of one member: it expires and renews leases while it leads, and otherwise forwards requests to the leader."""
 
     def __init__(self, member: Member) -> None:
         self.member = member
-        self.is_primary = False  # it is the leader and has taken over the leases
+        self.is_primary = False  # whether this member leads and has taken over the leases
         self._expiry_timer = Timer(member.kernel)
-        self._promotion = 0  # counts the takeovers, so that a timer of an earlier one does nothing
-        self._number = 0
-        self._waiting: dict[int, tuple[Request, Done, int]] = {}  # number -> (request, callback, deadline)
-        member.on_term_begun.append(self._promote)
+        self._promotion_count = 0  # lets ``_check_expiry`` ignore a timer from an earlier period of leadership
+        self._last_request_id = 0
+        self._pending: dict[int, tuple[Request, Done, int]] = {}  # request ID -> (request, callback, deadline)
+        member.on_term_established.append(self._promote)
         member.on_leader.append(self._leader_changed)
-        member.on_stop.append(self._stopped)
-        member.on_message["forward"] = self._forwarded
-        member.on_message["forwarded"] = self._answered
+        member.on_stop.append(self._on_stop)
+        member.on_message["forward"] = self._on_forwarded_request
+        member.on_message["forwarded"] = self._on_forwarded_response
 
     # -- expiry
 
     def next_expiry_in_ns(self) -> int | None:
-        """How long no lease can expire, in the kernel's time; None without leases."""
+        """Return a lower bound for the time until the next expiry, by the simulation kernel's clock, or None without leases."""
         clock = self.member.clock
         check_ns = self.member.state.leases.next_check_ns()
         return None if check_ns is None else clock.delay_ns(check_ns - clock.now_ns)
@@ -54,25 +55,26 @@ class Leasing:
 
     def resume(self) -> None:
         """Undo ``suspend``."""
-        self._expiry_timer.resume(self.member.clock.delay_ns(self.member.settings.lease_look_ns))
+        self._expiry_timer.resume(self.member.clock.delay_ns(self.member.settings.lease_check_ns))
 
     def _promote(self) -> None:
+        """Take over the leases as the new leader, and start checking for expired ones."""
         member = self.member
         member.state.leases.promote(member.clock.now_ns, member.settings.election_ns)
         self.is_primary = True
-        self._promotion += 1
-        member.start_timer(self._expiry_timer, member.settings.lease_look_ns, self._expire, self._promotion)
+        self._promotion_count += 1
+        member.start_timer(self._expiry_timer, member.settings.lease_check_ns, self._check_expiry, self._promotion_count)
 
     def _leader_changed(self) -> None:
         if self.is_primary and not self.member.is_leader:
             self.is_primary = False
             self._expiry_timer.cancel()
 
-    def _expire(self, promotion: int) -> None:
+    def _check_expiry(self, promotion: int) -> None:
         member = self.member
-        if promotion != self._promotion:
-            return  # it was queued while the process was paused
-        member.start_timer(self._expiry_timer, member.settings.lease_look_ns, self._expire, promotion)
+        if promotion != self._promotion_count:
+            return  # a stale timer call that was queued while the process was paused
+        member.start_timer(self._expiry_timer, member.settings.lease_check_ns, self._check_expiry, promotion)
         if member.is_trusted:
             self._revoke_expired()
         else:
@@ -96,32 +98,34 @@ class Leasing:
     # -- renewal
 
     def submit(self, request: Request, done: Done) -> None:
-        """Answer ("keep_alive", lease) or ("time_to_live", lease), here or through the leader, within 7 s."""
+        """Serve ("keep_alive", lease) or ("time_to_live", lease), here or at the leader. It is retried until the request timeout."""
         member = self.member
-        self._number += 1
-        self._waiting[self._number] = (request, done, member.clock.now_ns + member.settings.request_timeout_ns)
-        self._try(self._number)
+        self._last_request_id += 1
+        self._pending[self._last_request_id] = (request, done, member.clock.now_ns + member.settings.request_timeout_ns)
+        self._attempt(self._last_request_id)
 
-    def _try(self, number: int) -> None:
-        found = self._waiting.get(number)
+    def _attempt(self, request_id: int) -> None:
+        found = self._pending.get(request_id)
         if found is None:
             return
         request, _, deadline_ns = found
         member = self.member
         if member.clock.now_ns >= deadline_ns:
-            self._end(number, None, RequestTimeout())
+            self._complete(request_id, None, RequestTimeout())
             return
-        member.after_standing(RETRY_NS, self._try, number)
+        member.after_standing(RETRY_NS, self._attempt, request_id)
         lead = member.node.raft.lead
         if lead == member.member_id:
-            self._serve(request, lambda answer: self._end(number, answer, None))
-        elif lead != NONE and (host := member.members.host_of(lead)) is not None:
-            member.send(host, ("forward", number, request))
+            self._serve(request, lambda response: self._complete(request_id, response, None))
+        elif lead != NONE:
+            host = member.members.host_of(lead)
+            if host is not None:
+                member.send(host, ("forward", request_id, request))
 
     def _serve(self, request: Request, reply: Callable[[Any], object]) -> None:
-        """Reply if this member is the leader. Otherwise stay silent, and the sender tries again."""
+        """Execute the request and reply if this member is the leader. Otherwise do nothing, since the sender retries."""
 
-        def answer(error: Exception | None) -> None:
+        def on_confirmed(error: Exception | None) -> None:
             if error is not None or not (self.is_primary and self.member.is_leader):
                 return
             ttl = execute(self.member.state, self.member.clock.now_ns, request)
@@ -132,23 +136,24 @@ class Leasing:
         if not (self.is_primary and self.member.is_leader):
             return
         if self.member.is_trusted:
-            answer(None)
+            on_confirmed(None)
         else:
-            self.member.confirm(answer)
+            self.member.confirm(on_confirmed)
 
-    def _forwarded(self, source: str, number: int, request: Request) -> None:
-        self._serve(request, lambda answer: self.member.send(source, ("forwarded", number, answer)))
+    def _on_forwarded_request(self, source: str, request_id: int, request: Request) -> None:
+        self._serve(request, lambda response: self.member.send(source, ("forwarded", request_id, response)))
 
-    def _answered(self, source: str, number: int, answer: Any) -> None:
-        self._end(number, answer, None)
+    def _on_forwarded_response(self, source: str, request_id: int, response: Any) -> None:
+        self._complete(request_id, response, None)
 
-    def _end(self, number: int, answer: Any, error: Exception | None) -> None:
-        found = self._waiting.pop(number, None)
+    def _complete(self, request_id: int, response: Any, error: Exception | None) -> None:
+        found = self._pending.pop(request_id, None)
         if found is not None:
-            found[1](answer, error)
+            _, done, _ = found
+            done(response, error)
 
-    def _stopped(self, power_lost: bool) -> None:
-        waiting, self._waiting = self._waiting, {}
+    def _on_stop(self, power_lost: bool) -> None:
+        waiting, self._pending = self._pending, {}
         self.is_primary = False
         if not power_lost:
             for _, done, _ in waiting.values():

@@ -1,7 +1,7 @@
-"""A single etcd member inside the process: every request is executed at once, and leases expire on the kernel's clock.
+"""A single etcd member without Raft or a network. Requests are executed at once, and leases expire on the simulation kernel's clock.
 
-It wraps ``requests.execute``: it supplies the time, chooses lease IDs and revokes expired leases. One timer, set to the earliest deadline,
-serves all leases. It is a background timer, so a lease does not keep a cluster from being idle.
+``LocalEtcd`` wraps ``requests.execute``: it supplies the time, chooses lease IDs and revokes expired leases. One timer, set to the earliest
+deadline, serves all leases. It is a background timer (``PRIORITY_STANDING``), so a lease does not keep a cluster from being idle.
 """
 
 from typing import Any
@@ -48,7 +48,7 @@ class LocalEtcd:
 
     @property
     def leases(self) -> Leases:
-        """The leases, for reading; they change through ``execute``."""
+        """The leases. Use them only for reading, and change them through ``execute``."""
         return self._state.leases
 
     @property
@@ -63,15 +63,15 @@ class LocalEtcd:
         return put_if(self._state, key, value, mod_revision, lease)
 
     def execute(self, request: Request) -> Any:
-        """Execute a request of ``requests.py`` now and return its answer. Raises what ``errors.py`` lists."""
+        """Execute a request tuple (see ``requests.py``) and return its response. Raises the errors of ``errors.py``."""
         if request[0] == "grant":
             return self._grant(*request[1:])
         return execute(self._state, self._kernel.now_ns, request)
 
     def _grant(self, ttl_seconds: int, lease_id: int = 0) -> int:
-        answer = execute(self._state, self._kernel.now_ns, ("grant", ttl_seconds, lease_id or self._free_lease_id()))
+        granted_id = execute(self._state, self._kernel.now_ns, ("grant", ttl_seconds, lease_id or self._free_lease_id()))
         self._schedule_expiry()
-        return answer
+        return granted_id
 
     def _free_lease_id(self) -> int:
         while True:

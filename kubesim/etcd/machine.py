@@ -1,4 +1,7 @@
-"""One host of a simulated etcd cluster: a member, and its connections to peers and clients."""
+"""One host of a simulated etcd cluster. It connects a ``Member`` to the simulated network, and outlives the member's crashes and restarts.
+
+Raft messages travel as ``Message`` objects. All other messages are tuples whose first field names their kind.
+"""
 
 from collections.abc import Iterable
 from functools import partial
@@ -12,13 +15,13 @@ from kubesim.etcd.service import Service
 from kubesim.etcd.streams import Streams
 from kubesim.kernel.network import Link, Network
 
-TOKEN = "etcd-cluster"
-FORWARDED_MAX = 1_000  # proposals remembered in order to drop duplicates
-REFUSALS = {"request": "refused", "watch": "watch_refused"}  # what a host without a process responds to a client
+TOKEN = "etcd-cluster"  # etcd's --initial-cluster-token, from which member IDs are derived
+FORWARDED_MAX = 1_000  # how many forwarded proposals are kept to detect duplicates
+REFUSALS = {"request": "refused", "watch": "watch_refused"}  # a client's message kind -> the reply while the member is stopped
 
 
 class Machine:
-    """A host of the network with its member, which may be stopped. ``peers`` are the members that it knows when it first starts."""
+    """A network host and its member, which may be stopped. ``peers`` are the members of the cluster when this one first starts."""
 
     def __init__(
         self,
@@ -39,7 +42,7 @@ class Machine:
         self.streams = Streams(self.member)
         self._links: dict[str, Link] = {}  # by destination
         self._booted_ns = 0
-        self._forwarded: dict[Any, None] = {}  # the last proposals that other members have forwarded to this process
+        self._forwarded: dict[Any, None] = {}  # an ordered set of the latest proposals received from other members
         network.add_host(self.host, self.receive)
 
     def boot(self) -> None:
@@ -50,7 +53,7 @@ class Machine:
         self.member.enter(self.service.publish)
 
     def send(self, destination: str, message: Any) -> None:
-        """Send a message of the member. A forwarded proposal gets the time at which it was sent: see ``_take_once``."""
+        """Send a message for the member. A forwarded proposal is wrapped with its send time, which ``_take_once`` needs."""
         link = self._links.get(destination)
         if link is None:
             if not self.network.has_host(destination):
@@ -61,20 +64,22 @@ class Machine:
         link.send(message)
 
     def receive(self, source: str, message: Any) -> None:
-        """Take a message from the network. Without a process, the host refuses a client's connection."""
+        """Pass a network message to the member. If the member is stopped, refuse a client's request or watch."""
         if type(message) is Message:
             self.member.receive(source, message)
         elif message[0] == "proposal":
-            self._take_once(source, message[1], message[2])
+            _, sent_ns, proposal = message
+            self._take_once(source, sent_ns, proposal)
         elif self.member.is_running:
             self.member.receive(source, message)
         elif message[0] in REFUSALS:
-            self.send(source, (REFUSALS[message[0]], message[1]))
+            kind, request_id = message[:2]
+            self.send(source, (REFUSALS[kind], request_id))
 
     def _take_once(self, source: str, sent_ns: int, message: Message) -> None:
-        """Take a forwarded proposal at most once, and not if it was sent to an earlier process on this host.
+        """Deliver a forwarded proposal to the member, unless it is a duplicate or was sent before the member's last start.
 
-        Raft tolerates duplicated messages, but a duplicated proposal would be executed twice. Between real members TCP prevents that.
+        Raft tolerates duplicated messages, but a duplicated proposal would be executed twice. Between real members, TCP prevents that.
         """
         data = message.entries[0].data
         proposal = data.context if type(data) is ConfChange else data
@@ -85,9 +90,9 @@ class Machine:
                 del self._forwarded[next(iter(self._forwarded))]
             self.member.receive(source, message)
 
-    def request(self, source: str, number: int, request: tuple[Any, ...], serializable: bool) -> None:
+    def request(self, source: str, request_id: int, request: tuple[Any, ...], serializable: bool) -> None:
         """Handle the request of a client."""
-        self.service.submit(request, partial(self._respond, source, number), serializable)
+        self.service.submit(request, partial(self._respond, source, request_id), serializable)
 
-    def _respond(self, client: str, number: int, answer: Any, error: Exception | None) -> None:
-        self.send(client, ("answer", number, answer, error))
+    def _respond(self, client: str, request_id: int, response: Any, error: Exception | None) -> None:
+        self.send(client, ("answer", request_id, response, error))

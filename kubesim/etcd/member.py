@@ -1,9 +1,10 @@
-"""One member of an etcd cluster: it drives Raft with ticks, messages and disk writes, and applies the committed entries to its state.
+"""One member of an etcd cluster. It drives Raft with ticks, messages and disk writes, and applies the committed entries to its state.
 
-A Ready is handled as in etcd: a leader sends while it writes, a follower responds after its fsync, and committed entries are applied at
-once. During an fsync the member takes neither a tick nor another Ready. ``service`` turns requests into proposals and reads.
+Raft's output comes in batches called Readys, which are handled as in etcd: a leader sends messages while it writes, a follower sends them
+after its fsync, and committed entries are applied at once. During an fsync the member handles neither a tick nor another Ready.
+``service.py`` turns client requests into proposals and reads.
 
-Upstream: etcd ``server/etcdserver`` (raft.go, server.go). Differs: only snapshots and the log are durable, where etcd also has its
+Upstream: etcd ``server/etcdserver`` (raft.go, server.go). Differs: only snapshots and the log are durable, whereas etcd also has its
 backend file. So a restart replays up to ``snapshot_count`` + ``catch_up_count`` entries.
 """
 
@@ -46,11 +47,11 @@ from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
 
 MEBIBYTE = 1 << 20
-REMOVED_STOP_NS = 1 * SECOND  # a removed member stops so much later
-LOST_ELECTION_PART = 4  # when the leader's process is gone, each member campaigns within this fraction of an election timeout
-INACTIVE_TICKS = 3  # a member that has missed so many ticks may have been deposed without noticing
+REMOVED_STOP_NS = 1 * SECOND  # a member stops this long after it has applied its own removal
+EARLY_CAMPAIGN_DIVISOR = 4  # once the leader is known to be down, members campaign within the election timeout divided by this
+INACTIVE_TICKS = 3  # a leader that has missed this many ticks may have been deposed without noticing
 
-ProposalNumber = tuple[int, int, int]  # the proposing member's ID, its epoch, and a counter
+ProposalNumber = tuple[int, int, int]  # identifies a proposal: (member ID, ``Member.epoch``, a counter)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,17 +66,17 @@ class MemberSettings:
     message_bytes_max: int = MEBIBYTE
     inflight_max: int = 512
     snapshot_timeout_ns: int = 5 * SECOND  # a snapshot that is not acknowledged by then is sent again
-    lease_look_ns: int = 500 * MILLISECOND  # between two checks for expired leases
-    progress_ns: int = 600 * SECOND  # between two progress notifications of an idle watch
+    lease_check_ns: int = 500 * MILLISECOND  # the interval between checks for expired leases
+    progress_ns: int = 600 * SECOND  # the interval between progress notifications of an idle watch
 
     @property
     def election_ns(self) -> int:
-        """The election timeout; each member draws its own between this and twice this."""
+        """The base election timeout. Each member picks a random timeout between this and twice this."""
         return self.heartbeat_ns * self.election_ticks
 
     @property
     def request_timeout_ns(self) -> int:
-        """How long a member works on a request."""
+        """How long a request may take before it times out: 7 s by default."""
         return 5 * SECOND + 2 * self.election_ns
 
     def for_raft(self, member_id: int) -> Settings:
@@ -102,11 +103,11 @@ class SnapshotData(NamedTuple):
     """The data of a snapshot."""
 
     state: StateDump
-    members: tuple[tuple[MemberInfo, ...], tuple[int, ...]]
+    members: tuple[tuple[MemberInfo, ...], tuple[int, ...]]  # (the current members, the IDs of removed members)
 
 
 class Observer(Protocol):
-    """Hooks for checks and metrics. An observer changes nothing, and sees no ticks or heartbeats while the cluster skips idle time."""
+    """Hooks for checks and metrics. An observer must not change the member. It does not see the heartbeats that ``idle.py`` skips."""
 
     def started(self, member: "Member") -> None:
         """The member has started or restarted."""
@@ -114,7 +115,7 @@ class Observer(Protocol):
     def sending(self, member: "Member", message: Message) -> None:
         """The member sends a Raft message."""
 
-    def applied(self, member: "Member", entry: Entry, answer: Any, error: Exception | None) -> None:
+    def applied(self, member: "Member", entry: Entry, response: Any, error: Exception | None) -> None:
         """The member has applied an entry."""
 
     def expiring(self, member: "Member", lease_id: int) -> None:
@@ -127,12 +128,15 @@ class Observer(Protocol):
         """The member has handled a message, a tick, a disk write or a request."""
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     pass
 
 
 class Member:
-    """An etcd process on its disk. ``send(host, message)`` puts a message on the network."""
+    """An etcd process, which can be stopped and started again from its ``disk``. ``send(host, message)`` sends over the network.
+
+    Other components of the member, such as the lease and watch handling, register their callbacks in the ``on_*`` attributes.
+    """
 
     def __init__(
         self,
@@ -151,7 +155,7 @@ class Member:
         self.settings = settings or MemberSettings()
         self.observer = observer
         self.clock = MemberClock(kernel)
-        self.epoch = 0  # counts the starts; timers of an earlier epoch do nothing
+        self.epoch = 0  # incremented at each start; timers that were set in an earlier epoch do nothing
         self.is_running = False
         self.is_paused = False
         self.is_removed = False
@@ -160,34 +164,35 @@ class Member:
         self.members = Members()
         self.state = State()
         self.applied_index = 0
-        self.begun_term = 0  # the last term in which it led and applied its first entry
+        self.begun_term = 0  # the last term in which this member led and applied that term's first entry
 
         self.on_state: list[Callable[[], object]] = []  # called when ``state`` is replaced: at a start, or by a snapshot
         self.on_leader: list[Callable[[], object]] = []  # called when the leader or the role changes
-        self.on_term_begun: list[Callable[[], object]] = []  # called when it leads and has applied all entries of older terms
+        self.on_term_established: list[Callable[[], object]] = []  # called when a new leader has applied the entries of all older terms
         self.on_stop: list[Callable[[bool], object]] = []  # called with ``power_lost``
-        self.on_apply: dict[ProposalNumber, Callable[[Any, Exception | None], object]] = {}
-        self.on_message: dict[str, Callable[..., object]] = {}  # handlers of other messages than Raft's, by their first field
-        self.before_fault: Callable[[], object] = _nothing  # called before a start, stop, pause or resume
-        self.wake: Callable[[], object] | None = None  # set while its ticks are skipped; called before Raft gets any input
+        self.on_apply: dict[ProposalNumber, Callable[[Any, Exception | None], object]] = {}  # called once with (response, error)
+        self.on_message: dict[str, Callable[..., object]] = {}  # handlers of non-Raft messages, by the tuple's first field
+        self.before_fault: Callable[[], object] = _do_nothing  # called before a start, stop, pause or resume
+        self.wake: Callable[[], object] | None = None  # set by ``suspend_ticks``; called before Raft gets any input
 
-        self.defer: Callable[[], object] | None = None  # if set, input is batched, and this schedules ``end_turn``
-        self.merges = False  # whether consecutive appends, and consecutive acknowledgements, are sent as one
-        self._proposals: list[Entry] = []  # batched until ``end_turn``
-        self._stream = kernel.rng(f"etcd/{self.name}/election")
-        self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # calls that wait while it is paused
-        self._is_writing = False  # a Ready waits for the disk
-        self._unwritten: tuple[Ready, bool]  # that Ready, and whether the member was the leader when it took it
-        self._is_working = False  # inside ``_work``
+        # If this is set, input is batched instead of handled at once. Calling it schedules one call of ``end_turn``.
+        self.defer: Callable[[], object] | None = None
+        self.merges_messages = False  # whether consecutive appends, and consecutive acknowledgements, are sent as one
+        self._batched_proposals: list[Entry] = []  # proposed together by ``end_turn``
+        self._random = kernel.rng(f"etcd/{self.name}/election")
+        self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # (function, arguments) queued during a pause
+        self._is_writing = False  # whether a Ready is being handled or waits for its fsync
+        self._pending_ready: tuple[Ready, bool]  # that Ready, and whether the member was the leader when it got the Ready
+        self._is_processing = False  # whether ``_process_readys`` is running
         self._ticker = Timer(kernel)
-        self._tick_owed = False  # a tick came during a disk write
-        self._last_tick_ns = 0  # by its own clock, as the next
+        self._has_pending_tick = False  # whether a tick came during an fsync and is still to be delivered
+        self._last_tick_ns = 0  # this and ``_next_tick_ns`` are times of the member's clock
         self._next_tick_ns = 0
         self._is_trusted = False
-        self._snapshots_sent: dict[int, int] = {}  # follower -> the handle of the timeout
+        self._snapshot_timeouts: dict[int, int] = {}  # follower ID -> the timeout handle of the snapshot in flight to it
         self._conf_state = ConfState()
         self._last_snapshot: Snapshot | None = None
-        self._remotes: dict[int, str] = {}  # the hosts of senders that joined after the last entry applied here
+        self._unknown_sender_hosts: dict[int, str] = {}  # member ID -> host, for peers whose addition is not applied here yet
 
     # -- starting and stopping
 
@@ -200,37 +205,38 @@ class Member:
         self.disk.format(entries, HardState(1, NONE, len(entries)))
 
     def start(self, peers: Iterable[MemberInfo] = ()) -> None:
-        """Start from the disk. ``peers`` are the members that it knows until its log names them."""
+        """Start from the contents of the disk. ``peers`` serves as the list of members until a snapshot or the log updates it."""
         assert not self.is_running, f"{self.name} runs already"
         self.before_fault()
         self._reset()
         self._recover(peers)
         self._last_tick_ns = self.clock.now_ns
-        self._schedule_tick(self._last_tick_ns, self._stream.below(self.settings.heartbeat_ns) + 1)
+        self._schedule_tick(self._last_tick_ns, self._random.below(self.settings.heartbeat_ns) + 1)
         for listener in self.on_state:
             listener()
         if self.observer is not None:
             self.observer.started(self)
-        self._work()
+        self._process_readys()
         if self.node.raft.tracker.is_singleton() and self.node.raft.promotable():
             self.node.campaign()  # the only voter need not wait for a timeout
-            self._work()
+            self._process_readys()
 
     def _reset(self) -> None:
-        """Begin a new epoch, without the memory of the previous process."""
+        """Begin a new epoch, and discard the volatile state of the previous process."""
         self.epoch += 1
         self.is_running = self._is_trusted = True
-        self.is_paused = self._is_writing = self._is_working = self._tick_owed = False
-        self._on_written = partial(self._enter, self.epoch, self._written, ())
+        self.is_paused = self._is_writing = self._is_processing = self._has_pending_tick = False
+        self._fsync_callback = partial(self._call_in_epoch, self.epoch, self._after_fsync, ())
         self.begun_term = 0
         self.on_apply = {}
         self._backlog = []
-        self._proposals = []
-        self._snapshots_sent = {}
-        self._remotes = {}
+        self._batched_proposals = []
+        self._snapshot_timeouts = {}
+        self._unknown_sender_hosts = {}
         self._last_snapshot = None
 
     def _recover(self, peers: Iterable[MemberInfo]) -> None:
+        """Load the latest snapshot from the disk, and create the Raft node. Later entries are applied through Readys."""
         snapshot = self.disk.recover().snapshot
         self.disk.storage.make_snapshot = self._snapshot
         self.members = Members(peers)
@@ -240,11 +246,11 @@ class Member:
             self._load(snapshot)
         settings = self.settings.for_raft(self.member_id)
         log = RaftLog(self.disk.storage, settings.applying_bytes_max)
-        self.node = Node(Raft(settings, log, self._stream, snapshot.index))
+        self.node = Node(Raft(settings, log, self._random, snapshot.index))
         self.reads = Reads(self, self.settings.request_timeout_ns)
 
     def stop(self, power_lost: bool = False) -> None:
-        """End at once, as by SIGKILL or a power failure. Waiting requests fail with ConnectionLost, unless the power is lost."""
+        """Stop at once, as by SIGKILL or a power failure. Pending requests fail with ConnectionLost, unless the power is lost."""
         if not self.is_running:
             return
         self.before_fault()
@@ -274,27 +280,27 @@ class Member:
     # -- timers
 
     def after(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Call a function after an interval of the member's clock, as ``enter`` does. Returns a handle for ``cancel``."""
-        return self.kernel.after(self.clock.delay_ns(interval_ns), self._enter, self.epoch, function, arguments)
+        """Schedule ``call_in_process`` after an interval of the member's clock. Return a handle for ``cancel``."""
+        return self.kernel.after(self.clock.delay_ns(interval_ns), self._call_in_epoch, self.epoch, function, arguments)
 
     def after_standing(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Like ``after``, but as a background timer, which idle detection ignores."""
+        """Like ``after``, but with a background timer, which does not keep the simulation from being idle."""
         delay_ns = self.clock.delay_ns(interval_ns)
-        return self.kernel.after(delay_ns, self._enter, self.epoch, function, arguments, priority=PRIORITY_STANDING)
+        return self.kernel.after(delay_ns, self._call_in_epoch, self.epoch, function, arguments, priority=PRIORITY_STANDING)
 
     def start_timer(self, timer: Timer, interval_ns: int, function: Callable[..., object], *arguments: Any) -> None:
         """Like ``after_standing``, with a timer that can be suspended."""
-        timer.start(self.clock.delay_ns(interval_ns), self._enter, self.epoch, function, arguments)
+        timer.start(self.clock.delay_ns(interval_ns), self._call_in_epoch, self.epoch, function, arguments)
 
     def cancel(self, handle: int) -> None:
         """Cancel a call of ``after`` or ``after_standing``."""
         self.kernel.cancel(handle)
 
     def enter(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Call a function inside this process: now, or when it resumes if it is paused, or never if it has stopped."""
-        self._enter(self.epoch, function, arguments)
+        """Call a function now if the process runs. Queue the call if the process is paused, and drop it if the process has stopped."""
+        self._call_in_epoch(self.epoch, function, arguments)
 
-    def _enter(self, epoch: int, function: Callable[..., object], arguments: tuple[Any, ...]) -> None:
+    def _call_in_epoch(self, epoch: int, function: Callable[..., object], arguments: tuple[Any, ...]) -> None:
         if epoch != self.epoch or not self.is_running:
             return
         if self.is_paused:
@@ -313,13 +319,13 @@ class Member:
         now_ns, heartbeat_ns = self.clock.now_ns, self.settings.heartbeat_ns
         late_ns = now_ns - self._next_tick_ns
         if not 0 <= late_ns < heartbeat_ns:
-            late_ns = 0  # it was paused, or the rate of its clock has changed
+            late_ns = 0  # the process was paused, or the rate of its clock has changed
         self._schedule_tick(now_ns, heartbeat_ns - late_ns)
         if self._is_writing:
-            self._tick_owed = True  # Go's ticker, too, buffers one tick
+            self._has_pending_tick = True  # Go's ticker, too, buffers one tick
         else:
             self._tick_raft(now_ns)
-            self._work()
+            self._process_readys()
 
     def _tick_raft(self, now_ns: int) -> None:
         if now_ns - self._last_tick_ns > INACTIVE_TICKS * self.settings.heartbeat_ns:
@@ -329,17 +335,17 @@ class Member:
 
     @property
     def tick_period_ns(self) -> int:
-        """The interval between ticks, in the kernel's time."""
+        """The interval between Raft ticks, by the simulation kernel's clock."""
         return self.clock.delay_ns(self.settings.heartbeat_ns)
 
     @property
     def is_idle(self) -> bool:
-        """Whether it runs and has nothing to write, send or apply."""
-        has_work = self._is_writing or self._proposals or self._snapshots_sent or self.node.has_ready()
+        """Whether the member is running and has nothing to write, send or apply."""
+        has_work = self._is_writing or self._batched_proposals or self._snapshot_timeouts or self.node.has_ready()
         return self.is_running and not (self.is_paused or self.is_removed or has_work)
 
     def suspend_ticks(self, wake: Callable[[], object]) -> None:
-        """Stop ticking. ``wake()`` is called before Raft's next input, and must call ``resume_ticks``."""
+        """Stop ticking while the cluster is idle. ``wake()`` is called before Raft's next input, and must call ``resume_ticks``."""
         self.wake = wake
         self._ticker.suspend()
 
@@ -356,17 +362,17 @@ class Member:
 
     @property
     def is_leader(self) -> bool:
-        """Whether it believes that it is the leader."""
+        """Whether the member is running and considers itself the leader."""
         return self.is_running and self.node.raft.role == LEADER
 
     @property
     def is_trusted(self) -> bool:
-        """Whether it has kept ticking, so that ``is_leader`` is out of date by at most an election timeout."""
+        """Whether the member has ticked regularly, so that ``is_leader`` is out of date by at most an election timeout."""
         has_ticked = self.wake is not None or self.clock.now_ns - self._last_tick_ns <= INACTIVE_TICKS * self.settings.heartbeat_ns
         return self._is_trusted and has_ticked
 
     def confirm(self, done: Callable[[Exception | None], object]) -> None:
-        """Have a quorum confirm the leader. After ``done(None)`` the member is trusted again."""
+        """Confirm the leadership with a quorum through ReadIndex, and call ``done(error)``. Success restores ``is_trusted``."""
 
         def confirmed(error: Exception | None) -> None:
             self._is_trusted = self._is_trusted or error is None
@@ -377,52 +383,54 @@ class Member:
     def transfer_leader(self, target: int) -> None:
         """Ask the leader to hand over to the member with this ID."""
         self._awake_node().transfer_leader(target)
-        self._work()
+        self._process_readys()
 
     def lost(self, host: str) -> None:
-        """Report that the process on ``host`` is gone: its machine refuses connections.
+        """Report that the member on ``host`` is down, because its machine refuses connections.
 
-        If it was the leader, the election starts without waiting for the timeout. That is safe: it needs the usual votes, a leader that
-        is alive after all is followed again at its next heartbeat, and a new leader extends all leases by an election timeout.
+        If that member was the leader, an election starts without waiting for the timeout. This is safe: the election needs the usual votes,
+        a leader that is still alive is followed again at its next heartbeat, and a new leader extends all leases by an election timeout.
         """
         if not self.is_running or self.is_leader:
             return
         if self.members.host_of(self.node.raft.lead) == host:
             self._awake_node().forget_leader()
-            self.after(self._stream.below(self.settings.election_ns // LOST_ELECTION_PART) + 1, self._campaign_without_leader)
-            self._work_soon()
+            delay_ns = self._random.below(self.settings.election_ns // EARLY_CAMPAIGN_DIVISOR) + 1
+            self.after(delay_ns, self._campaign_without_leader)
+            self._process_readys_or_defer()
 
     def _campaign_without_leader(self) -> None:
         if self.node.raft.lead == NONE and self.node.raft.role == FOLLOWER:
             self._awake_node().campaign()
-            self._work_soon()
+            self._process_readys_or_defer()
 
     # -- input
 
     def receive(self, source: str, message: Any) -> None:
-        """Take a message from the network."""
+        """Handle a network message: a Raft ``Message``, or a tuple whose first field names its kind."""
         if not self.is_running:
             return
         if self.is_paused:
             self._backlog.append((self.receive, (source, message)))
         elif type(message) is Message:
-            if message.from_ in self.members.by_id or self._admit_stranger(message.from_, source):
+            if message.from_ in self.members.by_id or self._accept_unknown_sender(message.from_, source):
                 self.step(message)
                 if message.snapshot is not None:
                     self.send(source, ("snapshot_arrived", self.member_id))
         elif message[0] == "snapshot_arrived":
-            self._snapshot_sent(message[1], False)
+            self._report_snapshot(message[1], failed=False)
         else:
             self.on_message[message[0]](source, *message[1:])
 
-    def _admit_stranger(self, member_id: int, host: str) -> bool:
+    def _accept_unknown_sender(self, member_id: int, host: str) -> bool:
         """Accept an unknown sender unless it was removed: it may have joined by an entry that is not applied here yet."""
         if member_id in self.members.removed:
             return False
-        self._remotes[member_id] = host
+        self._unknown_sender_hosts[member_id] = host
         return True
 
     def _awake_node(self) -> Node:
+        """Return the Raft node, after resuming its ticks if they are suspended."""
         if self.wake is not None:
             self.wake()
         return self.node
@@ -434,51 +442,54 @@ class Member:
         try:
             self.node.step(message)
         except RaftError:
-            return  # a proposal that cannot be taken here, or a response of a removed member
+            return  # Raft has dropped a forwarded proposal, or a response from a removed member
         if self.defer is not None:
             self.defer()
         elif not self._is_writing or self.observer is not None:
-            self._work()
+            self._process_readys()
 
     def propose(self, proposal: Proposal, size_bytes: int) -> bool:
-        """Propose an entry, here or through the leader; False if it is dropped. A batched one fails later with ProposalDropped."""
+        """Propose an entry, here or through the leader. Return False if Raft drops it.
+
+        While input is batched, this always returns True. If the batch is dropped later, the callback in ``on_apply`` gets ProposalDropped.
+        """
         node = self._awake_node()
         if self.defer is not None:
-            self._proposals.append(Entry(0, 0, NORMAL, proposal, size_bytes))
+            self._batched_proposals.append(Entry(0, 0, NORMAL, proposal, size_bytes))
             self.defer()
             return True
         try:
             node.propose(proposal, size_bytes)
         except RaftError:
             return False
-        self._work()
+        self._process_readys()
         return True
 
     def propose_change(self, change: ConfChange) -> bool:
-        """Propose a change of membership; False if it is dropped."""
+        """Propose a change of membership. Return False if Raft drops it."""
         self._propose_batch()
         try:
             self._awake_node().propose_conf_change(change, v1=True)
         except RaftError:
             return False
-        self._work_soon()
+        self._process_readys_or_defer()
         return True
 
-    def ask_read_index(self, context: Any) -> None:
+    def request_read_index(self, context: Any) -> None:
         """Start a ReadIndex round; ``reads.confirmed`` gets the result."""
         self._awake_node().read_index(context)
-        self._work_soon()
+        self._process_readys_or_defer()
 
     def end_turn(self) -> None:
         """Handle the batched input: its proposals become one Raft step, one disk write and one round of messages."""
         if self.is_running and not self.is_paused:
             self._propose_batch()
-            self._work()
+            self._process_readys()
 
     def _propose_batch(self) -> None:
-        if not self._proposals:
+        if not self._batched_proposals:
             return
-        proposals, self._proposals = self._proposals, []
+        proposals, self._batched_proposals = self._batched_proposals, []
         try:
             self.node.propose_entries(tuple(proposals))
         except RaftError:
@@ -489,26 +500,30 @@ class Member:
 
     # -- handling Readys
 
-    def _work_soon(self) -> None:
-        (self.defer or self._work)()
+    def _process_readys_or_defer(self) -> None:
+        if self.defer is not None:
+            self.defer()
+        else:
+            self._process_readys()
 
-    def _work(self) -> None:
+    def _process_readys(self) -> None:
         """Handle Readys until there is none, or one waits for the disk. A nested call, from a listener, does nothing."""
-        if self._is_working:
+        if self._is_processing:
             return
-        self._is_working = True
+        self._is_processing = True
         node = self.node
         while not self._is_writing and self.is_running and node.has_ready():
             self._take(node.ready())
-        self._is_working = False
+        self._is_processing = False
         if self.observer is not None:
             self.observer.stepped(self)
 
     def _take(self, ready: Ready) -> None:
+        """Handle one Ready: send a leader's messages, apply the committed entries, and start the disk write."""
         soft_state, hard_state, entries, snapshot, committed, outgoing, read_states, must_sync = ready
         self._is_writing = True
         if soft_state is not None:
-            self._note_leader(soft_state.lead != NONE)
+            self._notify_leader_change(soft_state.lead != NONE)
         is_leader = self.node.raft.role == LEADER
         if is_leader and outgoing:
             self._send_all(outgoing)
@@ -516,21 +531,24 @@ class Member:
             self._apply(committed)
         if self.is_running:
             has_records = must_sync or snapshot is not None or hard_state is not None
-            self._unwritten = (ready, is_leader)
-            if not (has_records and self.disk.write(snapshot, entries, hard_state, must_sync, self._on_written)):
-                self._finish(ready, is_leader)
+            self._pending_ready = (ready, is_leader)
+            is_syncing = False
+            if has_records:
+                is_syncing = self.disk.write(snapshot, entries, hard_state, must_sync, self._fsync_callback)
+            if not is_syncing:
+                self._finish_ready(ready, is_leader)
         for read in read_states:
             self.reads.confirmed(read.context, read.index)
 
-    def _written(self) -> None:
-        self._finish(*self._unwritten)
-        if self._tick_owed:
-            self._tick_owed = False
+    def _after_fsync(self) -> None:
+        self._finish_ready(*self._pending_ready)
+        if self._has_pending_tick:
+            self._has_pending_tick = False
             self._tick_raft(self.clock.now_ns)
-        self._work()
+        self._process_readys()
 
-    def _finish(self, ready: Ready, was_leader: bool) -> None:
-        """Do what had to wait until the Ready was durable."""
+    def _finish_ready(self, ready: Ready, was_leader: bool) -> None:
+        """Complete a Ready that is now durable: send a follower's messages, restore a received snapshot, and advance Raft."""
         self._is_writing = False
         if not was_leader and ready.messages:
             self._send_all(ready.messages)
@@ -543,18 +561,19 @@ class Member:
 
     def _send_all(self, outgoing: tuple[Message, ...]) -> None:
         known = self.members.by_id
-        for message in merged(outgoing) if self.merges and len(outgoing) > 1 else outgoing:
+        to_send = merged(outgoing) if self.merges_messages and len(outgoing) > 1 else outgoing
+        for message in to_send:
             info = known.get(message.to)
-            host = self._remotes.get(message.to) if info is None else info.host
+            host = self._unknown_sender_hosts.get(message.to) if info is None else info.host
             if host is None:
                 continue
             if self.observer is not None:
                 self.observer.sending(self, message)
             self.send(host, message)
             if message.snapshot is not None:
-                self._await_snapshot(message.to)
+                self._start_snapshot_timeout(message.to)
 
-    def _note_leader(self, has_new_leader: bool) -> None:
+    def _notify_leader_change(self, has_new_leader: bool) -> None:
         for listener in self.on_leader:
             listener()
         if has_new_leader:
@@ -563,16 +582,17 @@ class Member:
     # -- applying
 
     def _apply(self, entries: tuple[Entry, ...]) -> None:
+        """Apply committed entries, release the reads that waited for them, and save a snapshot if one is due."""
         for entry in entries:
-            _, self.applied_index, entry_type, data, _ = entry
+            _, self.applied_index, entry_type, data, _ = entry  # (term, index, type, data, size)
             if entry_type != NORMAL:
-                self._apply_change(entry)
+                self._apply_conf_change(entry)
             elif data is not None:
                 self._apply_proposal(entry, data)
             else:
                 self._apply_empty(entry)
             if not self.is_running:
-                return  # a callback has stopped it
+                return  # a callback has stopped the member
         self.reads.applied()
         storage = self.disk.storage
         if storage.snapshot_state.index + self.settings.snapshot_count <= self.applied_index <= storage.last_index:
@@ -580,34 +600,35 @@ class Member:
             self._last_snapshot = None
 
     def _apply_empty(self, entry: Entry) -> None:
-        """A term begins with an empty entry. Once its leader has applied that, it has applied all entries of older terms."""
+        """Apply the empty entry that begins a term. A leader that applies its own has applied all entries of older terms."""
         if self.observer is not None:
             self.observer.applied(self, entry, None, None)
         raft = self.node.raft
         if raft.role == LEADER and entry.term == raft.term and raft.term != self.begun_term:
             self.begun_term = entry.term
-            for listener in self.on_term_begun:
+            for listener in self.on_term_established:
                 listener()
 
     def _apply_proposal(self, entry: Entry, proposal: Proposal) -> None:
         request = proposal.request
-        answer = error = None
+        response = error = None
         if request[0] == "publish":
             self.members.publish(*request[1:])
         else:
             try:
-                answer = execute(self.state, self.clock.now_ns, request)
-            except (EtcdError, Compacted, FutureRevision) as refused:
-                error = refused.with_traceback(None)
-        self._answer(entry, proposal, answer, error)
+                response = execute(self.state, self.clock.now_ns, request)
+            except (EtcdError, Compacted, FutureRevision) as refusal:
+                error = refusal.with_traceback(None)
+        self._answer(entry, proposal, response, error)
 
-    def _apply_change(self, entry: Entry) -> None:
+    def _apply_conf_change(self, entry: Entry) -> None:
         """Change the configuration, unless the change has become invalid since it was proposed."""
         change: ConfChange = entry.data
         proposal: Proposal = change.context
         try:
             self.members.check_committed(proposal.request)
         except EtcdError as error:
+            # As in etcd, a rejected change is passed to Raft with the node ID NONE, which changes nothing.
             self._conf_state = self.node.apply_conf_change(ConfChange((("voter", NONE),)))
             self._answer(entry, proposal, None, error)
             return
@@ -618,13 +639,14 @@ class Member:
             self.is_removed = True
             self.after(REMOVED_STOP_NS, self.stop)
 
-    def _answer(self, entry: Entry, proposal: Proposal, answer: Any, error: Exception | None) -> None:
+    def _answer(self, entry: Entry, proposal: Proposal, response: Any, error: Exception | None) -> None:
+        """Pass the result of an applied entry to the observer, and to the request that waits for it on this member."""
         if self.observer is not None:
-            self.observer.applied(self, entry, answer, error)
+            self.observer.applied(self, entry, response, error)
         if proposal.number is not None:
             done = self.on_apply.pop(proposal.number, None)
             if done is not None:
-                done(answer, error)
+                done(response, error)
 
     # -- snapshots
 
@@ -650,13 +672,14 @@ class Member:
         self.members = Members(*data.members)
         self.state.load(data.state, self.clock.now_ns)
 
-    def _await_snapshot(self, target: int) -> None:
-        self.cancel(self._snapshots_sent.pop(target, 0))
-        self._snapshots_sent[target] = self.after(self.settings.snapshot_timeout_ns, self._snapshot_sent, target, True)
+    def _start_snapshot_timeout(self, target: int) -> None:
+        self.cancel(self._snapshot_timeouts.pop(target, 0))
+        self._snapshot_timeouts[target] = self.after(self.settings.snapshot_timeout_ns, self._report_snapshot, target, True)
 
-    def _snapshot_sent(self, target: int, failed: bool) -> None:
-        handle = self._snapshots_sent.pop(target, None)
+    def _report_snapshot(self, target: int, failed: bool) -> None:
+        """Report to Raft that the snapshot in flight to ``target`` has arrived, or has timed out (``failed``)."""
+        handle = self._snapshot_timeouts.pop(target, None)
         if handle is not None:
             self.cancel(handle)
             self.node.report_snapshot(target, failed)
-            self._work()
+            self._process_readys()

@@ -1,8 +1,10 @@
-"""The cluster's members as etcd sees them: IDs, names, addresses, and the rules for changing them.
+"""The list of an etcd cluster's members, with their IDs, names and addresses, and the rules for changing it.
 
-Raft has its own configuration of voters, which the same log entries change.
-Upstream: etcd ``server/etcdserver/api/membership/cluster.go``. Differs: in a simulation an address is a host name, and an addition is not
-refused because other members have been connected for less than 5 s.
+Raft keeps a separate configuration of voters, which the same log entries change. A change is one of the tuples ``("member_add", info)``,
+``("member_remove", id)``, ``("member_promote", id)`` and ``("member_update", id, host)``.
+
+Upstream: etcd ``server/etcdserver/api/membership/cluster.go``. Differs: in a simulation an address is a host name, and etcd's rule that
+refuses an addition while another member has been connected for less than 5 s is not applied.
 """
 
 from collections.abc import Iterable
@@ -44,7 +46,7 @@ def cluster_id_of(member_ids: list[int]) -> int:
 
 
 class Members:
-    """The members, by ID, and the IDs that were removed and never come back."""
+    """The current members by ID, and the IDs of removed members, which are never reused."""
 
     def __init__(self, members: Iterable[MemberInfo] = (), removed: Iterable[int] = ()) -> None:
         self.by_id = {member.member_id: member for member in sorted(members)}
@@ -55,7 +57,7 @@ class Members:
         return tuple(self.by_id[member_id] for member_id in sorted(self.by_id)), tuple(self.removed)
 
     def host_of(self, member_id: int) -> str | None:
-        """Return the address of a member, None for one that is not (or no longer) there."""
+        """Return the address of a member, or None if it is unknown or was removed."""
         member = self.by_id.get(member_id)
         return None if member is None else member.host
 
@@ -73,7 +75,7 @@ class Members:
             if sum(other.is_learner for other in self.by_id.values()) >= LEARNER_COUNT_MAX:
                 raise TooManyLearners
         else:
-            self._check_started(extra_count=1)
+            self._check_started(added_count=1)
 
     def check_remove(self, member_id: int) -> None:
         """Validate a removal. Raises MemberNotFound, NotEnoughStarted."""
@@ -81,7 +83,7 @@ class Members:
         if member is None:
             raise MemberNotFound
         if not member.is_learner:
-            self._check_started(without=member_id)
+            self._check_started(removed_id=member_id)
 
     def check_promote(self, member_id: int) -> None:
         """Validate a promotion. Raises MemberNotFound, NotLearner, NotEnoughStarted."""
@@ -90,7 +92,7 @@ class Members:
             raise MemberNotFound
         if not member.is_learner:
             raise NotLearner
-        self._check_started(extra_count=1)
+        self._check_started(added_count=1)
 
     def check_update(self, member_id: int, host: str) -> None:
         """Validate a change of address. Raises MemberNotFound, PeerExists."""
@@ -99,17 +101,17 @@ class Members:
         if any(other.host == host and other.member_id != member_id for other in self.by_id.values()):
             raise PeerExists
 
-    def _check_started(self, extra_count: int = 0, without: int = 0) -> None:
+    def _check_started(self, added_count: int = 0, removed_id: int = 0) -> None:
         """Raise NotEnoughStarted unless the voters that have started would be a majority after the change."""
-        voters = [member for member in self.by_id.values() if not member.is_learner and member.member_id != without]
+        voters = [member for member in self.by_id.values() if not member.is_learner and member.member_id != removed_id]
         started_count = sum(1 for member in voters if member.name)
-        if started_count == 1 and extra_count and len(voters) == 1:
+        if started_count == 1 and added_count and len(voters) == 1:
             return  # otherwise a cluster of one could never grow
-        if started_count < (len(voters) + extra_count) // 2 + 1:
+        if started_count < (len(voters) + added_count) // 2 + 1:
             raise NotEnoughStarted
 
     def check_committed(self, request: tuple[Any, ...]) -> None:
-        """Validate a committed change again, since an earlier entry may have made it invalid. Raises as the checks above."""
+        """Validate a change again when it is applied, since an earlier entry may have made it invalid. Raises EtcdError."""
         kind, argument = request[:2]
         if kind == "member_add":
             if argument.member_id in self.removed:

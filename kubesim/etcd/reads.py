@@ -1,8 +1,8 @@
-"""A member's linearizable reads, batched into rounds of ReadIndex.
+"""Batches a member's linearizable reads into rounds of Raft's ReadIndex, in which the leader confirms its commit index with a quorum.
 
-One round runs at a time. A read that arrives during a round waits for the next, because a round covers only the writes committed before it
-began. An unanswered round is repeated every 500 ms and fails after 7 s. A leader change fails it at once, and clients retry.
-Upstream: etcd ``server/etcdserver/v3_server.go`` (linearizableReadLoop, requestCurrentIndex).
+One round runs at a time. A read that arrives during a round waits for the next round, because a round covers only the writes that were
+committed before it began. A round without a response is repeated every 500 ms, and fails at the request timeout. A leader change fails it
+at once, and clients retry. Upstream: etcd ``server/etcdserver/v3_server.go`` (linearizableReadLoop, requestCurrentIndex).
 """
 
 from collections.abc import Callable
@@ -13,17 +13,17 @@ from kubesim.kernel.time import MILLISECOND
 
 RETRY_NS = 500 * MILLISECOND
 
-Confirmed = Callable[[ClusterError | None], object]
+ReadCallback = Callable[[ClusterError | None], object]
 
 
-class Host(Protocol):
-    """What reads need of their member."""
+class ReadingMember(Protocol):
+    """The part of ``Member`` that ``Reads`` uses."""
 
     member_id: int
     epoch: int
     applied_index: int
 
-    def ask_read_index(self, context: Any) -> None:
+    def request_read_index(self, context: Any) -> None:
         """Start a round at the leader."""
 
     def after_standing(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
@@ -34,79 +34,82 @@ class Host(Protocol):
 
 
 class Reads:
-    """The reads that wait: for the next round, for the present one, or until the member has applied their round's index."""
+    """A member's pending reads. Each waits for its round to begin, then for the round's result, then for that index to be applied."""
 
-    def __init__(self, host: Host, timeout_ns: int) -> None:
-        self._host = host
+    def __init__(self, member: ReadingMember, timeout_ns: int) -> None:
+        self._member = member
         self._timeout_ns = timeout_ns
-        self._next: list[Confirmed] = []
-        self._current: list[Confirmed] = []
-        self._context: Any = None  # of the round in flight, or None
-        self._number = 0
-        self._handles: tuple[int, int] = (0, 0)  # retry, timeout
-        self._unapplied: list[tuple[int, list[Confirmed]]] = []  # (read index, callbacks), by ascending index
+        self._next_round: list[ReadCallback] = []
+        self._current_round: list[ReadCallback] = []
+        self._context: Any = None  # identifies the round in flight to Raft; None if there is no such round
+        self._round_count = 0
+        self._timer_handles: tuple[int, int] = (0, 0)  # (the retry timer, the timeout)
+        self._unapplied: list[tuple[int, list[ReadCallback]]] = []  # (read index, callbacks), by ascending index
 
-    def add(self, done: Confirmed) -> None:
+    def add(self, done: ReadCallback) -> None:
         """Call ``done(None)`` once a read of the local state is linearizable, or ``done(error)`` if the round fails."""
-        self._next.append(done)
+        self._next_round.append(done)
         if self._context is None:
-            self._begin()
+            self._begin_round()
 
-    def _begin(self) -> None:
-        host = self._host
-        self._current, self._next = self._next, []
-        self._number += 1
-        context = self._context = (host.member_id, host.epoch, self._number)
-        self._handles = (
-            host.after_standing(RETRY_NS, self._retry, context),
-            host.after_standing(self._timeout_ns, self._fail, context, RequestTimeout),
+    def _begin_round(self) -> None:
+        member = self._member
+        self._current_round, self._next_round = self._next_round, []
+        self._round_count += 1
+        context = self._context = (member.member_id, member.epoch, self._round_count)
+        self._timer_handles = (
+            member.after_standing(RETRY_NS, self._retry, context),
+            member.after_standing(self._timeout_ns, self._fail, context, RequestTimeout),
         )
-        host.ask_read_index(context)
+        member.request_read_index(context)
 
     def _retry(self, context: Any) -> None:
         if context == self._context:
-            self._handles = (self._host.after_standing(RETRY_NS, self._retry, context), self._handles[1])
-            self._host.ask_read_index(context)
+            self._timer_handles = (self._member.after_standing(RETRY_NS, self._retry, context), self._timer_handles[1])
+            self._member.request_read_index(context)
 
     def confirmed(self, context: Any, index: int) -> None:
-        """Take the result of a round: its reads may run once ``index`` is applied."""
+        """Handle the result of a round. Its reads may run once the member has applied ``index``."""
         if context != self._context:
             return  # that round has already ended
-        self._unapplied.append((index, self._end()))
+        self._unapplied.append((index, self._end_round()))
         self.applied()
-        self._begin_next()
+        self._begin_next_round()
 
     def applied(self) -> None:
-        """Answer the reads whose index is applied now."""
-        while self._unapplied and self._unapplied[0][0] <= self._host.applied_index:
-            for done in self._unapplied.pop(0)[1]:
+        """Call back the reads whose index the member has now applied."""
+        while self._unapplied and self._unapplied[0][0] <= self._member.applied_index:
+            _, callbacks = self._unapplied.pop(0)
+            for done in callbacks:
                 done(None)
 
     def leader_changed(self) -> None:
-        """Fail the round in flight, since the old leader may never answer."""
+        """Fail the round in flight, since the old leader may never respond."""
         if self._context is not None:
             self._fail(self._context, LeaderChanged)
 
     def _fail(self, context: Any, error: type[ClusterError]) -> None:
         if context != self._context:
             return
-        for done in self._end():
+        for done in self._end_round():
             done(error())
-        self._begin_next()
+        self._begin_next_round()
 
-    def _end(self) -> list[Confirmed]:
-        for handle in self._handles:
-            self._host.cancel(handle)
+    def _end_round(self) -> list[ReadCallback]:
+        """End the round in flight, and return the callbacks of its reads."""
+        for handle in self._timer_handles:
+            self._member.cancel(handle)
         self._context = None
-        current, self._current = self._current, []
+        current, self._current_round = self._current_round, []
         return current
 
-    def _begin_next(self) -> None:
-        if self._next and self._context is None:
-            self._begin()
+    def _begin_next_round(self) -> None:
+        if self._next_round and self._context is None:
+            self._begin_round()
 
-    def drop(self) -> list[Confirmed]:
+    def drop(self) -> list[ReadCallback]:
         """Drop all reads, and return their callbacks."""
-        waiting = [done for _, confirmed in self._unapplied for done in confirmed] + self._current + self._next
-        self._unapplied, self._current, self._next, self._context = [], [], [], None
+        waiting = [done for _, callbacks in self._unapplied for done in callbacks] + self._current_round + self._next_round
+        self._unapplied, self._current_round, self._next_round = [], [], []
+        self._context = None
         return waiting

@@ -1,7 +1,8 @@
-"""Applies a committed request of etcd's gRPC API: it checks permissions, alarms and the quota, and then executes the request.
+"""Applies a committed request of etcd's gRPC API to a member's state: it checks permissions, alarms and the quota, and then executes it.
 
-A request is an InternalRaftRequest: one operation, and a header with the user and the auth revision at which that user was authenticated.
-The result is the response message. Its header has only the revision; the member that responds adds the rest.
+A request is an InternalRaftRequest message, held as a dict (``Fields``). It has one operation, and a header with the user and the auth
+revision at which that user was authenticated. The result is the response message. Its header has only the revision, and the member that
+responds to the client adds the other fields.
 
 Upstream: etcd ``server/etcdserver/apply`` (uber_applier.go and its layers: corrupt, capped, auth, quota).
 """
@@ -18,7 +19,7 @@ from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 
 REFUSED_WHEN_CORRUPT = frozenset(("range", "put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke"))
-RECORD = "_record"  # an extra field of a put or txn message, which is not encoded: its parsed request
+RECORD = "_record"  # the key under which a put or txn message caches its parsed named tuple; it is not encoded
 
 Handler = Callable[[State, int, Fields, Caller], Fields]
 
@@ -26,7 +27,7 @@ Handler = Callable[[State, int, Fields, Caller], Fields]
 def apply(state: State, now_ns: int, request: Fields) -> Fields:
     """Execute a committed request and return its response. Raises EtcdError, Compacted, FutureRevision.
 
-    A request that fails changes nothing, with one exception: as in etcd, the one that exceeds the quota takes effect and fails.
+    A request that fails changes nothing, with one exception: as in etcd, a request that exceeds the quota takes effect and then fails.
     """
     header = request.get("header", {})
     caller = Caller(header.get("username", ""), header.get("auth_revision", 0))
@@ -34,18 +35,20 @@ def apply(state: State, now_ns: int, request: Fields) -> Fields:
     message = request[kind]
     if kind in rules.ADMIN_ONLY:
         state.auth.check_admin(caller)
-    if state.alarms.raised:
+    if state.alarms.active:
         _check_alarms(state, kind, message)
     handler = HANDLERS[kind]
-    before = state.store.revision
+    revision_before = state.store.revision
     if kind in COSTS:
-        return _within_quota(state, COSTS[kind](message), lambda: handler(state, now_ns, message, caller))
-    answer = handler(state, now_ns, {**message, "_id": header.get("ID", 0)} if kind == "authenticate" else message, caller)
-    _note_growth(state, before)
+        return _execute_with_quota(state, COSTS[kind](message), lambda: handler(state, now_ns, message, caller))
+    if kind == "authenticate":
+        message = {**message, "_id": header.get("ID", 0)}  # the request's ID becomes part of the token
+    response = handler(state, now_ns, message, caller)
+    _grow_backend(state, revision_before)
     for user in state.auth.logouts:
         state.tokens.log_out(user)
     state.auth.logouts.clear()
-    return answer
+    return response
 
 
 def kind_of(request: Fields) -> str:
@@ -63,23 +66,24 @@ def _check_alarms(state: State, kind: str, message: Fields) -> None:
         raise NoSpace
 
 
-def _within_quota(state: State, cost_bytes: int, execute: Callable[[], Fields]) -> Fields:
-    has_room = state.backend.has_room(cost_bytes)
-    before = state.store.revision
-    answer = execute()
-    _note_growth(state, before)
-    if not has_room:
+def _execute_with_quota(state: State, cost_bytes: int, execute: Callable[[], Fields]) -> Fields:
+    fits = state.backend.fits_quota(cost_bytes)
+    revision_before = state.store.revision
+    response = execute()
+    _grow_backend(state, revision_before)
+    if not fits:
         raise NoSpace
-    return answer
+    return response
 
 
-def _note_growth(state: State, before: int) -> None:
-    if state.store.revision > before:
+def _grow_backend(state: State, revision_before: int) -> None:
+    """Add the changes after ``revision_before`` to the estimated size of the backend file."""
+    if state.store.revision > revision_before:
         size_bytes = 0
-        for change in state.store.changes(before):
+        for change in state.store.changes(revision_before):
             value = change.value
             size_bytes += RECORD_BYTES + len(change.key) + (len(value) if type(value) is bytes else 0)
-        state.backend.wrote(size_bytes)
+        state.backend.add_write(size_bytes)
 
 
 # -- costs, for the quota
@@ -91,7 +95,7 @@ def put_cost(message: Fields) -> int:
 
 
 def txn_cost(message: Fields) -> int:
-    """Return the bytes that a transaction counts: the puts of its larger branch, without nested transactions."""
+    """Return the bytes that a transaction counts against the quota: the puts of its larger branch, without nested transactions."""
     return max(
         sum(put_cost(operation["request_put"]) for operation in message.get(branch, ()) if "request_put" in operation)
         for branch in ("success", "failure")
@@ -128,7 +132,7 @@ def _txn(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
 
 def _compact(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
     state.hashes.compact(state.store, message.get("revision", 0))
-    state.backend.count(state.store.dump())
+    state.backend.recount(state.store.dump())
     return {"header": _header(state)}
 
 
@@ -149,22 +153,24 @@ def _revoke(state: State, now_ns: int, message: Fields, caller: Caller) -> Field
 def _alarm(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
     action = message.get("action", "GET")
     kind = message.get("alarm", "NONE")
-    member = message.get("memberID", 0)
-    found: list[tuple[str, int]] = []
+    member_id = message.get("memberID", 0)
+    alarms: list[tuple[str, int]] = []
     if action == "GET":
-        found = state.alarms.listed(kind)
+        alarms = state.alarms.listed(kind)
     elif action == "ACTIVATE" and kind != "NONE":
-        found = [state.alarms.activate(kind, member)]
+        alarms = [state.alarms.activate(kind, member_id)]
     elif action == "DEACTIVATE":
-        gone = state.alarms.deactivate(kind, member)
-        found = [gone] if gone is not None else []
-    return {"header": _header(state), "alarms": [{"memberID": number, "alarm": name} for name, number in found]}
+        deactivated = state.alarms.deactivate(kind, member_id)
+        alarms = [deactivated] if deactivated is not None else []
+    return {"header": _header(state), "alarms": [{"memberID": owner_id, "alarm": name} for name, owner_id in alarms]}
 
 
 # -- users and roles
 
 
-def _change_auth(change: Callable[[AuthStore, Fields], None]) -> Handler:
+def _auth_handler(change: Callable[[AuthStore, Fields], None]) -> Handler:
+    """Return a handler that calls ``change`` on the auth store and responds with only a header."""
+
     def handler(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
         change(state.auth, message)
         return {"header": _header(state)}
@@ -198,7 +204,7 @@ def _role_get(state: State, now_ns: int, message: Fields, caller: Caller) -> Fie
     permissions = state.auth.permissions_of(message.get("role", ""))
     return {
         "header": _header(state),
-        "perm": [{"permType": one.kind, "key": one.key, "range_end": one.range_end} for one in permissions],
+        "perm": [{"permType": each.kind, "key": each.key, "range_end": each.range_end} for each in permissions],
     }
 
 
@@ -231,23 +237,23 @@ HANDLERS: dict[str, Handler] = {
     "lease_grant": _grant,
     "lease_revoke": _revoke,
     "alarm": _alarm,
-    "auth_enable": _change_auth(lambda auth, message: auth.enable()),
-    "auth_disable": _change_auth(lambda auth, message: auth.disable()),
+    "auth_enable": _auth_handler(lambda auth, message: auth.enable()),
+    "auth_disable": _auth_handler(lambda auth, message: auth.disable()),
     "auth_status": _auth_status,
     "authenticate": _authenticate,
-    "auth_user_add": _change_auth(_user_add),
-    "auth_user_delete": _change_auth(lambda auth, message: auth.delete_user(message.get("name", ""))),
+    "auth_user_add": _auth_handler(_user_add),
+    "auth_user_delete": _auth_handler(lambda auth, message: auth.delete_user(message.get("name", ""))),
     "auth_user_get": _user_get,
-    "auth_user_change_password": _change_auth(
+    "auth_user_change_password": _auth_handler(
         lambda auth, message: auth.change_password(message.get("name", ""), message.get("hashedPassword", ""))
     ),
-    "auth_user_grant_role": _change_auth(lambda auth, message: auth.grant_role(message.get("user", ""), message.get("role", ""))),
-    "auth_user_revoke_role": _change_auth(lambda auth, message: auth.revoke_role(message.get("name", ""), message.get("role", ""))),
+    "auth_user_grant_role": _auth_handler(lambda auth, message: auth.grant_role(message.get("user", ""), message.get("role", ""))),
+    "auth_user_revoke_role": _auth_handler(lambda auth, message: auth.revoke_role(message.get("name", ""), message.get("role", ""))),
     "auth_user_list": _user_list,
     "auth_role_list": _role_list,
-    "auth_role_add": _change_auth(lambda auth, message: auth.add_role(message.get("name", ""))),
-    "auth_role_delete": _change_auth(lambda auth, message: auth.delete_role(message.get("role", ""))),
+    "auth_role_add": _auth_handler(lambda auth, message: auth.add_role(message.get("name", ""))),
+    "auth_role_delete": _auth_handler(lambda auth, message: auth.delete_role(message.get("role", ""))),
     "auth_role_get": _role_get,
-    "auth_role_grant_permission": _change_auth(_grant_permission),
-    "auth_role_revoke_permission": _change_auth(_revoke_permission),
+    "auth_role_grant_permission": _auth_handler(_grant_permission),
+    "auth_role_revoke_permission": _auth_handler(_revoke_permission),
 }

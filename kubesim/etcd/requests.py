@@ -1,10 +1,11 @@
 """etcd's requests as plain tuples, and the function that executes them against a state.
 
-The apiserver's handlers yield these tuples and are sent the results. ``LocalEtcd`` executes them at once. A quorum replicates the writes,
-and each member executes them once they are committed. So ``execute`` must be deterministic: its caller supplies the time and lease IDs.
+The apiserver's handlers are generators that yield these tuples and are sent the responses. ``LocalEtcd`` executes a request at once. In a
+cluster of several members, every member executes a write once it is committed. So ``execute`` must be deterministic, and its caller
+supplies the time and the lease IDs.
 
 =============================================  ==========================================================================
-request                                        answer
+request                                        response
 =============================================  ==========================================================================
 ("get", key)                                   KeyValue, or None
 ("range", key, range_end, revision, limit)     RangeResult; range_end None: one key, b"\\\\0": from key on; revision 0: now
@@ -19,12 +20,12 @@ request                                        answer
 ("keep_alive", lease)                          the TTL in seconds; 0: no such lease
 ("revoke", lease)                              the revision
 ("time_to_live", lease)                        (seconds left, granted TTL, keys); (-1, 0, []): no such lease
-("put_each", writes)                           a list: for each (key, value, mod_revision, lease), in turn, what ``put_if``
-                                               answers, or its error
+("put_each", writes)                           a list with the response or error of a ``put_if`` for each
+                                               (key, value, mod_revision, lease) in ``writes``
 ("api", message, encoded)                      the response to a message of the gRPC API; see ``replicated.py``
 =============================================  ==========================================================================
 
-Trailing zeros may be left out. The errors are in ``errors.py``.
+Trailing ``revision``, ``limit`` and ``lease`` arguments of 0 may be left out. The errors are in ``errors.py``.
 """
 
 from collections.abc import Callable
@@ -41,8 +42,9 @@ READS = frozenset(("get", "range", "count", "time_to_live"))  # all other reques
 
 
 def execute(state: State, now_ns: int, request: Request) -> Any:
-    """Execute a request at the time ``now_ns`` and return its result. Raises the errors of ``errors.py``, and ValueError for an unknown
-    one.
+    """Execute a request at the time ``now_ns`` and return its response.
+
+    Raises the errors of ``errors.py``, and ValueError for an unknown kind of request.
     """
     handler = HANDLERS.get(request[0])
     if handler is None:
@@ -76,17 +78,18 @@ def _put_if(state: State, now_ns: int, key: bytes, value: Any, mod_revision: int
     return put_if(state, key, value, mod_revision, lease)
 
 
-def put_if(state: State, key: bytes, value: Any, mod_revision: int, lease: int) -> int:
-    """Compare and put with a lease; the new revision, or 0. Raises LeaseNotFound."""
-    store, found = state.store, state.leases.get(lease)
-    if found is None:
+def put_if(state: State, key: bytes, value: Any, mod_revision: int, lease_id: int) -> int:
+    """Put a key with a lease if its mod revision matches. Return the new revision, or 0 on a mismatch. Raises LeaseNotFound."""
+    store = state.store
+    lease = state.leases.get(lease_id)
+    if lease is None:
         record = store.get(key)  # etcd checks the lease only if the compare succeeds
         if mod_revision == (record.mod_revision if record else 0):
             raise LeaseNotFound
         return 0
-    revision = store.put_if(key, value, mod_revision, lease)
+    revision = store.put_if(key, value, mod_revision, lease_id)
     if revision:
-        state.leases.attach(found, key)
+        state.leases.attach(lease, key)
     return revision
 
 
@@ -126,24 +129,24 @@ def _time_to_live(state: State, now_ns: int, lease: int) -> tuple[int, int, list
 
 def _put_each(state: State, now_ns: int, writes: tuple[tuple[bytes, Any, int, int], ...]) -> list[Any]:
     put, leases = state.store.put_if, state.leases
-    answers: list[Any] = []
-    number, found = 0, None  # the previous write's lease, which is nearly always this one's too
+    results: list[Any] = []
+    cached_id, cached_lease = 0, None  # the previous write's lease, which is nearly always this one's too
     for key, value, mod_revision, lease in writes:
-        if lease != number:
-            number, found = lease, leases.get(lease)
-        if found is not None:
+        if lease != cached_id:
+            cached_id, cached_lease = lease, leases.get(lease)
+        if cached_lease is not None:
             revision = put(key, value, mod_revision, lease)
             if revision:
-                leases.attach(found, key)
-            answers.append(revision)
+                leases.attach(cached_lease, key)
+            results.append(revision)
         elif not lease:
-            answers.append(put(key, value, mod_revision))
+            results.append(put(key, value, mod_revision))
         else:
             try:
-                answers.append(put_if(state, key, value, mod_revision, lease))
+                results.append(put_if(state, key, value, mod_revision, lease))
             except LeaseNotFound as error:
-                answers.append(error)
-    return answers
+                results.append(error)
+    return results
 
 
 def _api(state: State, now_ns: int, message: dict[str, Any], encoded: bytes = b"") -> dict[str, Any]:

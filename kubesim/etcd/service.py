@@ -1,13 +1,13 @@
-"""Routes a member's requests: it reads locally, proposes, forwards to the leader, or acts as the leader.
+"""Serves the client requests that reach one etcd member. A request is a tuple whose first field is its kind (see ``requests.py``).
 
-- ``get``, ``range``, ``count`` and a read-only ``txn``: after a round of ReadIndex, or at once if serializable;
-- ``keep_alive``, ``time_to_live``: forwarded to the leader, which alone knows the deadlines of leases;
-- ``member_add``, ``member_remove``, ``member_promote``, ``member_update``: proposed as a configuration change;
-- ``move_leader``: only at the leader;
-- ``member_list``, ``status``: at once;
-- any other request is a write: it is proposed, and answered when it is applied.
+- ``get``, ``range``, ``count`` and a read-only ``txn`` are executed locally: after a round of ReadIndex, or at once if serializable.
+- ``keep_alive`` and ``time_to_live`` are forwarded to the leader, since only the leader tracks the deadlines of leases.
+- ``member_add``, ``member_remove``, ``member_promote`` and ``member_update`` are proposed as Raft configuration changes.
+- ``move_leader`` is accepted only by the leader.
+- ``member_list`` and ``status`` return this member's view at once.
+- Any other request is a write. It is proposed, and the response is sent when its entry is applied.
 
-A write waits while there is no leader. Every request times out after 7 s.
+A write waits while there is no leader. Every request times out, by default after 7 s.
 Upstream: etcd ``server/etcdserver/v3_server.go``, ``server.go``.
 """
 
@@ -20,7 +20,7 @@ from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.kv import RangeRequest
 from kubesim.etcd.leasing import Leasing
 from kubesim.etcd.local import LEASE_ID_MAX
-from kubesim.etcd.member import Member, Proposal
+from kubesim.etcd.member import Member, Proposal, ProposalNumber
 from kubesim.etcd.membership import MemberInfo, member_id_of
 from kubesim.etcd.raft import NONE, ConfChange
 from kubesim.etcd.requests import HANDLERS, Request, execute
@@ -42,9 +42,9 @@ from kubesim.etcd.unavailable import (
 from kubesim.kernel.time import MILLISECOND
 
 READS = frozenset(("get", "range", "count"))
-APPLY_BEHIND_MAX = 5_000
+APPLY_BEHIND_MAX = 5_000  # writes are refused while more committed entries than this are not applied yet
 PUBLISH_RETRY_NS = 200 * MILLISECOND
-LEARNER_READY_PERCENT = 90
+LEARNER_READY_PERCENT = 90  # the share of the leader's log that a learner needs before it can be promoted
 ENTRY_BYTES = 64  # the overhead of an entry, beyond its keys and values
 OBJECT_BYTES = 256  # the assumed size of a value that is a Python object
 
@@ -56,12 +56,12 @@ def size_of(request: Request) -> int:
     if request[:1] == ("put_each",):
         return sum(ENTRY_BYTES + OBJECT_BYTES + len(write[0]) for write in request[1])
     size_bytes = ENTRY_BYTES
-    for part in request:
-        kind = type(part)
+    for field in request:
+        kind = type(field)
         if kind is bytes or kind is str:
-            size_bytes += len(part)
-        elif isinstance(part, tuple):
-            size_bytes += size_of(part)  # a transaction
+            size_bytes += len(field)
+        elif isinstance(field, tuple):
+            size_bytes += size_of(field)  # a transaction
         else:
             size_bytes += OBJECT_BYTES if kind is dict else 8
     return size_bytes
@@ -76,25 +76,25 @@ def is_read_only(txn: TxnRequest) -> bool:
 
 
 class Service:
-    """Serves the requests of one member, through ``submit``."""
+    """Serves the requests of one member through ``submit``. ``token`` is the cluster token, from which new member IDs are derived."""
 
     def __init__(self, member: Member, token: str = "", client_urls: tuple[str, ...] = ()) -> None:
         self.member = member
         self.client_urls = client_urls
-        self.leasing = Leasing(member)
+        self.lease_manager = Leasing(member)
         self._token = token
         self._last_lease_id = 0
-        self._number = 0
-        self._waiting: dict[tuple[int, int, int], tuple[Done, int]] = {}  # number -> (callback, handle of the timeout)
-        self._unsent: list[tuple[tuple[int, int, int], Any, int]] = []  # writes that wait for a leader
+        self._proposal_count = 0
+        self._pending: dict[ProposalNumber, tuple[Done, int]] = {}  # the values are (callback, handle of the timeout)
+        self._unsent: list[tuple[ProposalNumber, Any, int]] = []  # (number, data, size) of the proposals that wait for a leader
         self._leader_since_ns = 0
         member.on_leader.append(self._leader_changed)
-        member.on_stop.append(self._stopped)
+        member.on_stop.append(self._on_stop)
 
     def submit(self, request: Request, done: Done, serializable: bool = False) -> None:
-        """Handle a request, and call ``done(answer, None)`` or ``done(None, error)`` once, now or later.
+        """Handle a request, and call ``done(response, None)`` or ``done(None, error)`` once, now or later.
 
-        Raises ValueError for a request that does not exist.
+        Raises ValueError for an unknown kind of request.
         """
         kind = request[0]
         member = self.member
@@ -109,7 +109,7 @@ class Service:
         elif member.node.raft.learner:
             done(None, LearnerRefuses())
         elif kind in ("keep_alive", "time_to_live"):
-            self.leasing.submit(request, done)
+            self.lease_manager.submit(request, done)
         elif kind == "txn":
             self._transact(request, done, serializable)
         elif kind in HANDLERS:
@@ -133,11 +133,11 @@ class Service:
 
     def _execute(self, request: Request, done: Done) -> None:
         try:
-            answer = execute(self.member.state, self.member.clock.now_ns, request)
+            response = execute(self.member.state, self.member.clock.now_ns, request)
         except (EtcdError, Compacted, FutureRevision) as error:
             done(None, error)
         else:
-            done(answer, None)
+            done(response, None)
 
     def _transact(self, request: Request, done: Done, serializable: bool) -> None:
         try:
@@ -167,68 +167,72 @@ class Service:
             self._propose(number, Proposal(number, request), size_bytes)
 
     def free_lease_id(self) -> int:
-        """An unused lease ID. As in etcd they ascend: 2 bytes of the member's ID, 5 of the time in milliseconds, 1 of a counter."""
-        first = (self.member.node.raft.id & 0xFFFF) << 48 | (self.member.kernel.now_ns // 1_000_000 & 0xFF_FFFF_FFFF) << 8
+        """Return an unused lease ID. As in etcd, IDs ascend and consist of 2 bytes of the member's ID, 5 of time and 1 of a counter."""
+        member_bits = self.member.node.raft.id & 0xFFFF
+        time_ms = (self.member.kernel.now_ns // 1_000_000) & 0xFF_FFFF_FFFF
+        first = member_bits << 48 | time_ms << 8
         while True:
             self._last_lease_id = max(self._last_lease_id + 1, first)
             lease_id = self._last_lease_id & LEASE_ID_MAX
             if lease_id and lease_id not in self.member.state.leases:
                 return lease_id
 
-    def _register(self, done: Done) -> tuple[int, int, int]:
+    def _register(self, done: Done) -> ProposalNumber:
         """Register a proposal's callback and start its timeout. Returns the number by which its log entry will be recognised."""
         member = self.member
-        self._number += 1
-        number = (member.member_id, member.epoch, self._number)
+        self._proposal_count += 1
+        number = (member.member_id, member.epoch, self._proposal_count)
         handle = member.after_standing(member.settings.request_timeout_ns, self._timed_out, number, member.clock.now_ns)
-        self._waiting[number] = (done, handle)
-        member.on_apply[number] = partial(self._end, number)
+        self._pending[number] = (done, handle)
+        member.on_apply[number] = partial(self._complete, number)
         return number
 
-    def _propose(self, number: tuple[int, int, int], data: Any, size_bytes: int) -> None:
+    def _propose(self, number: ProposalNumber, data: Any, size_bytes: int) -> None:
         member = self.member
         if member.node.raft.lead == NONE:
             self._unsent.append((number, data, size_bytes))
             return
-        taken = member.propose_change(data) if isinstance(data, ConfChange) else member.propose(data, size_bytes)
-        if not taken:
-            self._end(number, None, ProposalDropped())
+        is_accepted = member.propose_change(data) if isinstance(data, ConfChange) else member.propose(data, size_bytes)
+        if not is_accepted:
+            self._complete(number, None, ProposalDropped())
 
-    def _end(self, number: tuple[int, int, int], answer: Any, error: Exception | None) -> None:
-        found = self._waiting.pop(number, None)
+    def _complete(self, number: ProposalNumber, response: Any, error: Exception | None) -> None:
+        found = self._pending.pop(number, None)
         if found is None:
-            return  # a timeout that was queued during a pause, behind the result
+            return  # already completed: after a pause, both the result and the timeout may be queued
         done, handle = found
         self.member.cancel(handle)
         self.member.on_apply.pop(number, None)
-        done(answer, error)
+        done(response, error)
 
-    def _timed_out(self, number: tuple[int, int, int], start_ns: int) -> None:
-        lost_ns = self._leader_since_ns - 2 * self.member.settings.election_ns
-        self._end(number, None, TimeoutLeaderFailure() if lost_ns < start_ns < self._leader_since_ns else RequestTimeout())
+    def _timed_out(self, number: ProposalNumber, start_ns: int) -> None:
+        """Fail a proposal. As in etcd, the error blames the old leader if a new one appeared within two election timeouts of the start."""
+        old_leader_lost_ns = self._leader_since_ns - 2 * self.member.settings.election_ns
+        began_during_election = old_leader_lost_ns < start_ns < self._leader_since_ns
+        self._complete(number, None, TimeoutLeaderFailure() if began_during_election else RequestTimeout())
 
     def _leader_changed(self) -> None:
         if self.member.node.raft.lead == NONE:
             return
         self._leader_since_ns = self.member.clock.now_ns
         if self._unsent:
-            self.member.after(0, self._release)  # not from inside the Raft step that has found the leader
+            self.member.after(0, self._propose_unsent)  # deferred, to avoid proposing from inside the current Raft step
 
-    def _release(self) -> None:
+    def _propose_unsent(self) -> None:
         unsent, self._unsent = self._unsent, []
         for number, data, size_bytes in unsent:
-            if number in self._waiting:
+            if number in self._pending:
                 self._propose(number, data, size_bytes)
 
-    def _stopped(self, power_lost: bool) -> None:
-        waiting, self._waiting = self._waiting, {}
+    def _on_stop(self, power_lost: bool) -> None:
+        waiting, self._pending = self._pending, {}
         self._unsent = []
-        rounds = self.member.reads.drop()
+        reads = self.member.reads.drop()
         if not power_lost:
             for done, _ in waiting.values():
                 done(None, ConnectionLost())
-            for confirmed in rounds:
-                confirmed(ConnectionLost())
+            for read_done in reads:
+                read_done(ConnectionLost())
 
     # -- members
 
@@ -294,7 +298,7 @@ class Service:
     # -- status
 
     def status(self) -> dict[str, Any]:
-        """This member's own view, without asking a quorum."""
+        """Return this member's local view of the cluster, without contacting other members."""
         member = self.member
         raft = member.node.raft
         return {
@@ -309,7 +313,7 @@ class Service:
         }
 
     def publish(self) -> None:
-        """Propose this member's name and client URLs, again and again until they are applied."""
+        """Propose this member's name and client URLs, and retry until they are applied."""
         member = self.member
         info = member.members.by_id.get(member.member_id)
         is_known = info is not None and info.name == member.name and info.client_urls == self.client_urls

@@ -2,9 +2,9 @@
 
 ::
 
-    magic: 9 bytes | length: u64 | the value (``wire/plain.py``) | zeros up to a multiple of 512 | SHA-256
+    magic: 9 bytes | length: u64 | the data, encoded by ``wire/plain.py`` | zeros up to a multiple of 512 | SHA-256
 
-Clients recognise the hash by the 32 bytes beyond a multiple of 512. A file without it is refused, unless the check is turned off.
+As in etcd, a file has a hash if its length is 32 modulo 512. A file without a hash is refused, unless the check is turned off.
 Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``. Differs: etcd's file is a copy of its bbolt database.
 """
 
@@ -16,7 +16,7 @@ import google_crc32c
 from kubesim.etcd.member import SnapshotData
 from kubesim.etcd.state import StateDump
 
-MAGIC = b"KSIMETCD\x01"
+MAGIC = b"KSIMETCD\x01"  # the last byte is the version of the format
 LENGTH_BYTES = 8
 SECTOR_BYTES = 512
 HASH_BYTES = 32
@@ -37,7 +37,7 @@ class SnapshotStatus(NamedTuple):
 
 
 def blob_of(data: bytes) -> bytes:
-    """Return a packed snapshot as a server sends it, without the hash.
+    """Add the magic, the length and the padding to encoded snapshot data. The server sends this, followed by its hash.
 
     >>> len(blob_of(b"x" * 1000)) % SECTOR_BYTES
     0
@@ -52,7 +52,7 @@ def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
     from kubesim.etcd.wire.plain import unpack  # imported late, to avoid a cycle
 
     try:
-        found = unpack(_value_of(file, checks_hash))
+        found = unpack(_payload_of(file, checks_hash))
     except DecodeError as error:
         raise BadSnapshot(f"is damaged: {error}") from None
     if not isinstance(found, SnapshotData) or not isinstance(found.state, StateDump):
@@ -63,16 +63,17 @@ def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
 def status_of_file(file: bytes, checks_hash: bool = True) -> SnapshotStatus:
     """Return the status of a snapshot file. Raises BadSnapshot."""
     state: StateDump = read_file(file, checks_hash).state
-    return SnapshotStatus(google_crc32c.value(_value_of(file, checks_hash)), state.revision, len(state.records), len(file))
+    return SnapshotStatus(google_crc32c.value(_payload_of(file, checks_hash)), state.revision, len(state.records), len(file))
 
 
-def _value_of(file: bytes, checks_hash: bool) -> bytes:
+def _payload_of(file: bytes, checks_hash: bool) -> bytes:
+    """Validate a snapshot file and return the encoded data in it. Raises BadSnapshot."""
     if file[16:20] == BOLT_MAGIC or file[16:20] == BOLT_MAGIC[::-1]:
         raise BadSnapshot("is a snapshot of a real etcd, which kubesim cannot read")
-    head = len(MAGIC)
-    if file[: head - 1] == MAGIC[:-1] and file[head - 1 : head] > MAGIC[-1:]:
+    magic_length = len(MAGIC)
+    if file[: magic_length - 1] == MAGIC[:-1] and file[magic_length - 1 : magic_length] > MAGIC[-1:]:
         raise BadSnapshot("was written by a newer version")
-    if file[:head] != MAGIC:
+    if file[:magic_length] != MAGIC:
         raise BadSnapshot("is not an etcd snapshot")
     has_hash = len(file) % SECTOR_BYTES == HASH_BYTES
     blob = file[:-HASH_BYTES] if has_hash else file
@@ -81,8 +82,8 @@ def _value_of(file: bytes, checks_hash: bool) -> bytes:
             raise BadSnapshot("is truncated or has no hash (--skip-hash-check accepts a missing hash)")
         if sha256(blob).digest() != file[-HASH_BYTES:]:
             raise BadSnapshot("is damaged: it does not match its SHA-256")
-    start = head + LENGTH_BYTES
-    stop = start + int.from_bytes(file[head:start], "big")
+    start = magic_length + LENGTH_BYTES
+    stop = start + int.from_bytes(file[magic_length:start], "big")
     if stop > len(blob):
         raise BadSnapshot("is cut off")
     return blob[start:stop]

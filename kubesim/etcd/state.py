@@ -1,6 +1,6 @@
-"""The state machine that etcd replicates: the store, leases, users and roles, and alarms.
+"""The state machine that etcd replicates: the key-value store, leases, users and roles, and alarms.
 
-It also has what each member derives for itself from the same requests: cached hashes, login tokens, and the size of the backend.
+``State`` also holds what each member derives locally and snapshots leave out: cached hashes, login tokens, and the size of the backend.
 """
 
 from typing import Any, NamedTuple
@@ -65,4 +65,4 @@ class State:
             self.auth.load(dump.auth)
         for alarm in dump.alarms:
             self.alarms.activate(*alarm)
-        self.backend.count(dump.records)
+        self.backend.recount(dump.records)

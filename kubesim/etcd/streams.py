@@ -1,18 +1,21 @@
-"""The watch streams that a member serves to clients on the simulated network.
+"""The watch streams that a member serves to clients on the simulated network. ``api/watch_stream.py`` is the counterpart for gRPC clients.
 
-The client chooses a stream's ID. The messages of a stream are numbered from 1. A client that sees a gap reopens the stream after its last
-revision, at any member, so that no event is lost, repeated or reordered. A message holds whole revisions.
+The client chooses a stream's ID. The member numbers the messages of a stream from 1. A client that sees a gap reopens the stream after its
+last revision, at any member, so that no event is lost, repeated or reordered. A revision is never split between messages.
 
-======================================================  ================================================================
-message to the member                                   answer
-======================================================  ================================================================
-("watch", stream, key, range_end, start_revision)       ("watched", stream, number, changes, revision): all changes up to ``revision``
-("unwatch", stream)                                     none
-                                                        ("watch_ended", stream, number, compact_revision, error)
-======================================================  ================================================================
+The client sends:
 
-A stream ends when its start is compacted (``compact_revision``), and with "no leader" when the member has had none for three election
-timeouts. Upstream: etcd ``server/etcdserver/api/v3rpc/watch.go``, ``interceptor.go`` (monitorLeader).
+- ``("watch", stream_id, key, range_end, start_revision)`` to open a stream;
+- ``("unwatch", stream_id)`` to close it.
+
+The member sends:
+
+- ``("watched", stream_id, message_count, changes, revision)`` with all new changes up to ``revision``;
+- ``("watch_ended", stream_id, message_count, compact_revision, error)`` if the stream's next revision is compacted, or if the member has
+  had no leader for three election timeouts;
+- ``("reset", stream_id)`` when its process is killed.
+
+Upstream: etcd ``server/etcdserver/api/v3rpc/watch.go``, ``interceptor.go`` (monitorLeader).
 """
 
 from typing import Any
@@ -26,21 +29,21 @@ from kubesim.etcd.watch import Watcher, WatchHub
 from kubesim.kernel.timer import Timer
 
 CHANGES_PER_BATCH_MAX = 1_000
-NO_LEADER_ELECTIONS = 3
+NO_LEADER_ELECTIONS = 3  # streams end after this many election timeouts without a leader
 
 
 class Stream:
-    """One stream: all changes before ``next_revision`` have been sent, in ``number`` messages."""
+    """The member's side of one watch stream. All changes before ``next_revision`` have been sent."""
 
-    __slots__ = ("client", "is_idle", "key", "next_revision", "number", "range_end", "stream", "watcher")
+    __slots__ = ("client", "is_idle", "key", "message_count", "next_revision", "range_end", "stream_id", "watcher")
 
-    def __init__(self, client: str, stream: int, key: bytes, range_end: bytes | None, next_revision: int) -> None:
+    def __init__(self, client: str, stream_id: int, key: bytes, range_end: bytes | None, next_revision: int) -> None:
         self.client = client
-        self.stream = stream
+        self.stream_id = stream_id
         self.key = key
         self.range_end = range_end
         self.next_revision = next_revision
-        self.number = 0
+        self.message_count = 0
         self.is_idle = False  # nothing was sent since the last round of progress notifications
         self.watcher: Watcher | None = None
 
@@ -50,15 +53,15 @@ class Streams:
 
     def __init__(self, member: Member) -> None:
         self.member = member
-        self._streams: dict[tuple[str, int], Stream] = {}
+        self._streams: dict[tuple[str, int], Stream] = {}  # by (client host, stream ID)
         self._hub: WatchHub | None = None
-        self._monitor = 0  # the handle of the timeout that ends all streams, while there is no leader
+        self._no_leader_timeout = 0  # the handle of the timer that ends all streams; 0 if it is not running
         self._progress_timer = Timer(member.kernel)
-        self._sends_progress = False
+        self._is_progress_scheduled = False
         member.on_message["watch"] = self._open
         member.on_message["unwatch"] = self._close
         member.on_state.append(self._move)
-        member.on_stop.append(self._stopped)
+        member.on_stop.append(self._on_stop)
         member.on_leader.append(self._monitor_leader)
 
     @property
@@ -66,10 +69,10 @@ class Streams:
         """The hosts that have a stream here."""
         return {client for client, _ in self._streams}
 
-    def has_sent(self, client: str, stream: int, message_count: int) -> bool:
-        """Whether a client's stream is open here, and has exactly so many messages."""
-        found = self._streams.get((client, stream))
-        return found is not None and found.number == message_count
+    def has_sent(self, client: str, stream_id: int, message_count: int) -> bool:
+        """Whether the client's stream is open on this member, and exactly ``message_count`` messages were sent on it."""
+        found = self._streams.get((client, stream_id))
+        return found is not None and found.message_count == message_count
 
     def suspend_timers(self) -> None:
         """Send no progress notifications until ``resume_timers``."""
@@ -79,21 +82,22 @@ class Streams:
         """Undo ``suspend_timers``."""
         self._progress_timer.resume(self.member.clock.delay_ns(self.member.settings.progress_ns))
 
-    def _open(self, client: str, stream: int, key: bytes, range_end: bytes | None, start_revision: int) -> None:
-        self._close(client, stream)
+    def _open(self, client: str, stream_id: int, key: bytes, range_end: bytes | None, start_revision: int) -> None:
+        self._close(client, stream_id)
         start = start_revision or self.member.state.store.revision + 1
-        opened = self._streams[client, stream] = Stream(client, stream, key, range_end, start)
-        self._watch(opened)
+        opened = self._streams[client, stream_id] = Stream(client, stream_id, key, range_end, start)
+        self._start_watcher(opened)
         self._monitor_leader()
-        if not self._sends_progress:
+        if not self._is_progress_scheduled:
             self._schedule_progress()
 
-    def _close(self, client: str, stream: int) -> None:
-        closed = self._streams.pop((client, stream), None)
+    def _close(self, client: str, stream_id: int) -> None:
+        closed = self._streams.pop((client, stream_id), None)
         if closed is not None and closed.watcher is not None:
             closed.watcher.cancel()
 
-    def _watch(self, stream: Stream) -> None:
+    def _start_watcher(self, stream: Stream) -> None:
+        """Watch the member's store for a stream, and confirm this to the client with an empty batch."""
         if self._hub is None:
             self._hub = WatchHub(self.member.kernel, self.member.state.store)
         epoch = self.member.epoch
@@ -125,44 +129,44 @@ class Streams:
                 return
 
     def _end(self, stream: Stream, error: Exception) -> None:
-        self._close(stream.client, stream.stream)
+        self._close(stream.client, stream.stream_id)
         self._reply(stream, "watch_ended", error.compact_revision if isinstance(error, Compacted) else 0, error)
 
     def _reply(self, stream: Stream, kind: str, payload: Any, revision_or_error: Any) -> None:
-        stream.number += 1
+        stream.message_count += 1
         stream.is_idle = False
-        self.member.send(stream.client, (kind, stream.stream, stream.number, payload, revision_or_error))
+        self.member.send(stream.client, (kind, stream.stream_id, stream.message_count, payload, revision_or_error))
 
     def _move(self) -> None:
-        """Move the streams to the member's new store, after a snapshot. Each continues from its next revision."""
+        """Move the streams to the member's new store after a snapshot has replaced it. Each continues from its next revision."""
         self._hub = None
         for stream in list(self._streams.values()):
             if stream.watcher is not None:
                 stream.watcher.cancel()
-            self._watch(stream)
+            self._start_watcher(stream)
 
     def _monitor_leader(self) -> None:
         """Keep a timeout running while there are streams and no leader."""
         member = self.member
         if member.node.raft.lead != NONE:
-            member.cancel(self._monitor)
-            self._monitor = 0
-        elif self._streams and not self._monitor:
-            self._monitor = member.after_standing(NO_LEADER_ELECTIONS * member.settings.election_ns, self._end_without_leader)
+            member.cancel(self._no_leader_timeout)
+            self._no_leader_timeout = 0
+        elif self._streams and not self._no_leader_timeout:
+            self._no_leader_timeout = member.after_standing(NO_LEADER_ELECTIONS * member.settings.election_ns, self._end_without_leader)
 
     def _end_without_leader(self) -> None:
-        self._monitor = 0
+        self._no_leader_timeout = 0
         if self.member.node.raft.lead == NONE:  # a timeout that came during a pause cannot be cancelled
             for stream in list(self._streams.values()):
                 self._end(stream, NoLeader())
 
     def _schedule_progress(self) -> None:
-        self._sends_progress = bool(self._streams)
-        if self._sends_progress:
+        self._is_progress_scheduled = bool(self._streams)
+        if self._is_progress_scheduled:
             self.member.start_timer(self._progress_timer, self.member.settings.progress_ns, self._send_progress)
 
     def _send_progress(self) -> None:
-        """Send each idle stream its revision. That also lets the client notice a lost message."""
+        """Send a progress notification on each idle stream. Its sequence number also lets the client notice a lost message."""
         self._schedule_progress()
         for stream in list(self._streams.values()):
             watcher = stream.watcher
@@ -170,13 +174,13 @@ class Streams:
                 self._reply(stream, "watched", [], watcher.revision)
             stream.is_idle = True
 
-    def _stopped(self, power_lost: bool) -> None:
+    def _on_stop(self, power_lost: bool) -> None:
         streams, self._streams = self._streams, {}
         self._hub = None
-        self._monitor = 0
-        self._sends_progress = False
+        self._no_leader_timeout = 0
+        self._is_progress_scheduled = False
         for stream in streams.values():
             if stream.watcher is not None:
                 stream.watcher.cancel()
             if not power_lost:
-                self.member.send(stream.client, ("reset", stream.stream))
+                self.member.send(stream.client, ("reset", stream.stream_id))

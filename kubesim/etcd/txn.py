@@ -1,4 +1,4 @@
-"""Transactions: compares, and then one of two branches of operations, atomically and as one revision.
+"""Validates and executes etcd's transactions. A transaction evaluates its compares, then runs one of two branches as a single revision.
 
 All compares, including those of nested transactions, see the state before the transaction. So the branches are chosen first, then their
 operations are checked against that state, and only then is anything written.
@@ -46,7 +46,7 @@ class Compare(NamedTuple):
 
 
 class TxnRequest(NamedTuple):
-    """If all compares hold then ``success``, else ``failure``."""
+    """A transaction. ``success`` runs if all compares are true, and ``failure`` runs otherwise."""
 
     compares: tuple[Compare, ...] = ()
     success: tuple[Operation, ...] = ()
@@ -54,19 +54,19 @@ class TxnRequest(NamedTuple):
 
 
 class TxnResponse(NamedTuple):
-    """``responses`` answer the operations of the branch taken, in order."""
+    """The result of a transaction. ``responses`` has one response for each operation of the branch that ran."""
 
     revision: int
     succeeded: bool
     responses: list[Response]
 
 
-class Path(NamedTuple):
-    """The branch that a transaction takes, and those of its nested transactions, in order."""
+class Branch(NamedTuple):
+    """The branch that a transaction takes. ``nested`` has the branches that the transactions among its operations take, in order."""
 
     succeeded: bool
     operations: tuple[Operation, ...]
-    nested: "tuple[Path, ...]"
+    nested: "tuple[Branch, ...]"
 
 
 # -- validation
@@ -100,7 +100,7 @@ def _check_operations(request: TxnRequest, operations_max: int) -> None:
 
 
 def _written_keys(operations: tuple[Operation, ...]) -> tuple[set[bytes], list[DeleteRequest]]:
-    """The keys put and the ranges deleted in a branch. Raises DuplicateKey if a key is put twice, or put and deleted."""
+    """Return the keys that a branch puts and the ranges that it deletes. Raises DuplicateKey if a key is put twice, or also deleted."""
     puts: set[bytes] = set()
     deletes = [operation for operation in operations if isinstance(operation, DeleteRequest)]
     for operation in operations:
@@ -115,14 +115,14 @@ def _written_keys(operations: tuple[Operation, ...]) -> tuple[set[bytes], list[D
     return puts, deletes
 
 
-def _add_puts(puts: set[bytes], more: set[bytes], deletes: list[DeleteRequest]) -> None:
-    if puts & more or any(_covers(delete, key) for key in more for delete in deletes):
+def _add_puts(puts: set[bytes], new_keys: set[bytes], deletes: list[DeleteRequest]) -> None:
+    if puts & new_keys or any(_covers(delete, key) for key in new_keys for delete in deletes):
         raise DuplicateKey
-    puts |= more
+    puts |= new_keys
 
 
 def _covers(delete: DeleteRequest, key: bytes) -> bool:
-    """Whether etcd finds that a delete covers a key. It misses that for a ``range_end`` of ``\\0``, which it compares as a plain key."""
+    """Whether a delete covers a key. As in etcd's check, a ``range_end`` of ``\\0`` is compared literally, and so covers nothing."""
     if not delete.range_end:
         return key == delete.key
     return delete.key <= key < delete.range_end
@@ -132,32 +132,32 @@ def _covers(delete: DeleteRequest, key: bytes) -> bool:
 
 
 def execute_txn(state: State, request: TxnRequest) -> TxnResponse:
-    """Execute a checked transaction; an error leaves everything as it was.
+    """Execute a transaction that has passed ``check_txn``. After an error the state is unchanged.
 
     Raises Compacted, FutureRevision, KeyNotFound, LeaseNotFound.
     """
-    path = _choose(state.store, request)
-    _require(state, path)
+    branch = _choose_branch(state.store, request)
+    _check_branch(state, branch)
     state.store.begin()
-    responses = _apply(state, path)
-    return TxnResponse(state.store.commit(), path.succeeded, responses)
+    responses = _apply_branch(state, branch)
+    return TxnResponse(state.store.commit(), branch.succeeded, responses)
 
 
-def _choose(store: RevisionStore, request: TxnRequest) -> Path:
-    succeeded = all(_holds(store, compare) for compare in request.compares)
+def _choose_branch(store: RevisionStore, request: TxnRequest) -> Branch:
+    succeeded = all(_evaluate(store, compare) for compare in request.compares)
     operations = request.success if succeeded else request.failure
-    return Path(succeeded, operations, tuple(_choose(store, nested) for nested in operations if isinstance(nested, TxnRequest)))
+    return Branch(succeeded, operations, tuple(_choose_branch(store, nested) for nested in operations if isinstance(nested, TxnRequest)))
 
 
-def _holds(store: RevisionStore, compare: Compare) -> bool:
-    """A compare over a range holds for each key of it; a range without keys compares like a missing key."""
+def _evaluate(store: RevisionStore, compare: Compare) -> bool:
+    """Whether a compare is true for every key in its range. A range without keys is treated like a missing key."""
     records = store.range(compare.key, compare.range_end).kvs
     if not records:
-        return compare.target != "VALUE" and _relates(0, compare)
-    return all(_relates(_field(record, compare), compare) for record in records)
+        return compare.target != "VALUE" and _satisfies(0, compare)
+    return all(_satisfies(_target_value(record, compare), compare) for record in records)
 
 
-def _field(record: KeyValue, compare: Compare) -> Any:
+def _target_value(record: KeyValue, compare: Compare) -> Any:
     match compare.target:
         case "VERSION":
             return record.version
@@ -172,24 +172,24 @@ def _field(record: KeyValue, compare: Compare) -> Any:
     return compare.operand  # an unknown target compares as equal
 
 
-def _relates(found: Any, compare: Compare) -> bool:
+def _satisfies(actual: Any, compare: Compare) -> bool:
     match compare.result:
         case "EQUAL":
-            return found == compare.operand
+            return actual == compare.operand
         case "NOT_EQUAL":
-            return found != compare.operand
+            return actual != compare.operand
         case "GREATER":
-            return found > compare.operand
+            return actual > compare.operand
         case "LESS":
-            return found < compare.operand
+            return actual < compare.operand
     return True
 
 
-def _require(state: State, path: Path) -> None:
+def _check_branch(state: State, branch: Branch) -> None:
     """Check the chosen operations against the state before the transaction. Here a negative revision does not mean "now"."""
     store = state.store
-    nested = iter(path.nested)
-    for operation in path.operations:
+    nested = iter(branch.nested)
+    for operation in branch.operations:
         match operation:
             case RangeRequest():
                 if operation.revision > store.revision:
@@ -200,13 +200,13 @@ def _require(state: State, path: Path) -> None:
                 require_key(state, operation)
                 require_lease(state, operation)
             case TxnRequest():
-                _require(state, next(nested))
+                _check_branch(state, next(nested))
 
 
-def _apply(state: State, path: Path) -> list[Response]:
-    nested = iter(path.nested)
+def _apply_branch(state: State, branch: Branch) -> list[Response]:
+    nested = iter(branch.nested)
     responses: list[Response] = []
-    for operation in path.operations:
+    for operation in branch.operations:
         match operation:
             case RangeRequest():
                 responses.append(execute_range(state, operation))
@@ -216,5 +216,5 @@ def _apply(state: State, path: Path) -> list[Response]:
                 responses.append(execute_delete(state, operation))
             case TxnRequest():
                 inner = next(nested)
-                responses.append(TxnResponse(0, inner.succeeded, _apply(state, inner)))
+                responses.append(TxnResponse(0, inner.succeeded, _apply_branch(state, inner)))
     return responses

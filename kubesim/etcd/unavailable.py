@@ -1,10 +1,11 @@
 """The errors of a cluster: timeouts, lost connections, a missing leader, and refused membership changes.
 
-A write whose error has ``is_unknown`` may have taken effect, or may still do so. After any other error it has not and never will.
+If a write fails with an error whose ``is_unknown`` is true, it may have taken effect, or may still do so. After any other of these errors,
+the write is certain to have no effect.
 Upstream: etcd ``api/v3rpc/rpctypes/error.go`` and ``server/etcdserver/errors``.
 """
 
-from kubesim.etcd.errors import FAILED_PRECONDITION, NOT_FOUND, EtcdError
+from kubesim.etcd.errors import FAILED_PRECONDITION, INVALID_ARGUMENT, NOT_FOUND, EtcdError
 
 UNKNOWN = 2
 DEADLINE_EXCEEDED = 4
@@ -13,14 +14,14 @@ UNAVAILABLE = 14
 
 
 class ClusterError(EtcdError):
-    """An error of the cluster, not of the request."""
+    """An error that is caused by the state of the cluster or the connection, rather than by the stored keys."""
 
     code = UNAVAILABLE
     is_unknown = False
 
 
 class RequestTimeout(ClusterError):
-    """The request was not answered in 7 s."""
+    """The request did not complete within the member's request timeout, 7 s by default."""
 
     message = "etcdserver: request timed out"
     is_unknown = True
@@ -82,7 +83,7 @@ class TooManyRequests(ClusterError):
 class RequestTooLarge(ClusterError):
     """The request is above 1.5 MiB."""
 
-    code = 3
+    code = INVALID_ARGUMENT
     message = "etcdserver: request is too large"
 
 
@@ -149,7 +150,7 @@ class LearnerNotReady(ClusterError):
 
 
 class TooManyLearners(ClusterError):
-    """There is a learner already."""
+    """The cluster already has a learner, and only one is allowed."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: too many learner members in cluster"

@@ -1,17 +1,18 @@
-r"""The encoding of the write-ahead log: records with checksums. A torn tail is dropped, and corruption is an error. There is no I/O here.
+r"""Encodes and decodes the files of a write-ahead log, which are called segments. This module does no I/O.
 
-A segment is a header of 16 bytes and records. A record is 12 bytes and its payload::
+A segment is a header of 16 bytes followed by records. A record is a header of 12 bytes followed by its payload::
 
     length: u32 | type: u8, check: u24 | crc: u32 | payload
 
-``crc`` is the CRC-32 of type and payload, seeded with the previous record's, so a record that is lost, moved or repeated is noticed
-at the next one; ``check`` is that of the length and the type, so a length that has changed is not taken for a short file.
-What follows the last good record is *torn*, a write that a crash cut short, if the bytes end before the record does or a disk sector of it
-holds only zeros: the system had not written that sector yet. Everything else is *corruption*: data that may have been acknowledged has
-changed, and a member must not start on it.
+``crc`` is the CRC-32 of the type and the payload. It is seeded with the previous record's, so a lost, moved or repeated record is detected.
+``check`` is a checksum of the length and the type, so that a damaged length is not mistaken for a truncated file.
 
-Upstream: etcd ``server/storage/wal`` (decoder.go: the rule of the zero sector). Differs: etcd's CRC is Castagnoli's and its files are
-filled with zeros in advance; here a file ends where its last record does.
+An invalid record is *torn* if the file ends inside it, or if one of its disk sectors is all zeros. A crash has then interrupted the write,
+and the tail is dropped. Any other invalid record is *corruption*: data that may have been acknowledged has changed, so the member must not
+start.
+
+Upstream: etcd ``server/storage/wal`` (decoder.go has the rule about zeroed sectors). Differs: etcd uses CRC-32C and preallocates its
+files with zeros, whereas here a file ends with its last record.
 """
 
 import struct
@@ -23,17 +24,18 @@ MAGIC = b"KSIMWAL\x01"
 SECTOR_BYTES = 512
 RECORD_BYTES_MAX = 1 << 30
 
+# The types of records, each with the layout of its payload.
 HARD_STATE = 1  # term, vote, commit: three u64
 ENTRY = 2  # term, index: two u64, then kind: u8, then data
 SNAPSHOT = 3  # index, term: two u64; the data is in its own file
 METADATA = 4  # opaque; identifies the owner of the log
 
 _SEGMENT = struct.Struct("<8sII")  # magic, segment number, crc that the first record begins with
-_RECORD = struct.Struct("<III")
-_PREFIX = struct.Struct("<IB")
-_THREE = struct.Struct("<QQQ")
+_RECORD = struct.Struct("<III")  # length, type (the low byte) and check, crc
+_LENGTH_AND_TYPE = struct.Struct("<IB")
+_HARD_STATE = struct.Struct("<QQQ")
 _ENTRY = struct.Struct("<QQB")
-_TWO = struct.Struct("<QQ")
+_SNAPSHOT_MARK = struct.Struct("<QQ")
 
 
 class Corrupt(Exception):
@@ -52,7 +54,7 @@ class Record(NamedTuple):
 
 
 class Segment(NamedTuple):
-    """A decoded segment. ``size`` is where the good bytes end (cut the file there), ``torn`` whether there was more."""
+    """A decoded segment. The valid records end at byte ``size``. If ``torn`` is true, the file must be truncated there."""
 
     number: int
     records: list[Record]
@@ -73,7 +75,7 @@ def encode(records: Iterable[Record], crc: int) -> tuple[bytes, int]:
         length = len(record.payload)
         if length > RECORD_BYTES_MAX:
             raise ValueError(f"a record has {length} bytes; expected at most {RECORD_BYTES_MAX}")
-        check = _check(length, record.type)
+        check = _header_check(length, record.type)
         crc = _crc(record.type, record.payload, crc)
         parts.append(_RECORD.pack(length, record.type | check << 8, crc))
         parts.append(record.payload)
@@ -92,37 +94,37 @@ def decode(data: bytes, is_last: bool = True) -> Segment:
     records: list[Record] = []
     offset = _SEGMENT.size
     while offset < len(data):
-        fault = _fault(data, offset, crc)
-        if fault:
+        problem = _record_problem(data, offset, crc)
+        if problem:
             if is_last and _is_torn(data, offset):
                 return Segment(number, records, offset, crc, True)
-            raise Corrupt(offset, fault)
-        length, word, crc = _RECORD.unpack_from(data, offset)
+            raise Corrupt(offset, problem)
+        length, type_and_check, crc = _RECORD.unpack_from(data, offset)
         offset += _RECORD.size
-        records.append(Record(word & 0xFF, data[offset : offset + length]))
+        records.append(Record(type_and_check & 0xFF, data[offset : offset + length]))
         offset += length
     return Segment(number, records, offset, crc, False)
 
 
-def _check(length: int, type_: int) -> int:
-    return crc32(_PREFIX.pack(length, type_)) & 0xFFFFFF
+def _header_check(length: int, type_: int) -> int:
+    return crc32(_LENGTH_AND_TYPE.pack(length, type_)) & 0xFFFFFF
 
 
 def _crc(type_: int, payload: bytes, crc: int) -> int:
     return crc32(payload, crc32(bytes((type_,)), crc))
 
 
-def _fault(data: bytes, offset: int, crc: int) -> str:
-    """Say what is wrong with the record at ``offset``; empty when it is good."""
+def _record_problem(data: bytes, offset: int, crc: int) -> str:
+    """Return what is wrong with the record at ``offset``, or "" if it is valid."""
     if offset + _RECORD.size > len(data):
         return "a record's head is cut off"
-    length, word, stored = _RECORD.unpack_from(data, offset)
-    if word >> 8 != _check(length, word & 0xFF):
+    length, type_and_check, stored_crc = _RECORD.unpack_from(data, offset)
+    if type_and_check >> 8 != _header_check(length, type_and_check & 0xFF):
         return "a record's length does not fit its check"
     start = offset + _RECORD.size
     if start + length > len(data):
         return "a record is cut off"
-    if stored != _crc(word & 0xFF, data[start : start + length], crc):
+    if stored_crc != _crc(type_and_check & 0xFF, data[start : start + length], crc):
         return "a record does not match its checksum"
     return ""
 
@@ -132,8 +134,8 @@ def _is_torn(data: bytes, offset: int) -> bool:
     stop = len(data)
     if offset + _RECORD.size > stop:
         return True
-    length, word, _ = _RECORD.unpack_from(data, offset)
-    if word >> 8 == _check(length, word & 0xFF):
+    length, type_and_check, _ = _RECORD.unpack_from(data, offset)
+    if type_and_check >> 8 == _header_check(length, type_and_check & 0xFF):
         stop = offset + _RECORD.size + length
         if stop > len(data):
             return True
@@ -151,12 +153,12 @@ def _is_torn(data: bytes, offset: int) -> bool:
 
 def hard_state_payload(term: int, vote: int, commit: int) -> bytes:
     """Encode a hard state."""
-    return _THREE.pack(term, vote, commit)
+    return _HARD_STATE.pack(term, vote, commit)
 
 
 def parse_hard_state(payload: bytes) -> tuple[int, int, int]:
     """Return (term, vote, commit)."""
-    term, vote, commit = _THREE.unpack(payload)
+    term, vote, commit = _HARD_STATE.unpack(payload)
     return term, vote, commit
 
 
@@ -172,11 +174,11 @@ def parse_entry(payload: bytes) -> tuple[int, int, int, bytes]:
 
 
 def snapshot_payload(index: int, term: int) -> bytes:
-    """Encode the mark of a snapshot."""
-    return _TWO.pack(index, term)
+    """Encode the record that marks the position of a snapshot in the log."""
+    return _SNAPSHOT_MARK.pack(index, term)
 
 
 def parse_snapshot(payload: bytes) -> tuple[int, int]:
     """Return (index, term)."""
-    index, term = _TWO.unpack(payload)
+    index, term = _SNAPSHOT_MARK.unpack(payload)
     return index, term

@@ -1,14 +1,15 @@
-"""Watches on a store. Each change is matched once per watched range, and not once per watcher.
+"""Delivers the changes of a store to its watchers. Each change is matched once per distinct watched range, rather than once per watcher.
 
-The watchers with equal range and filter form a group. A change is appended to the groups that cover its key, which are found by bisection
-among the bounds of all ranges. A watcher is a position in its group's list, so an event for a thousand watchers is one append and a
-thousand slices. A watcher that does not read costs nothing.
+Watchers with the same range and filter form a ``Group``. A change is appended to each group that covers its key; these groups are found by
+bisection among the bounds of all ranges. A watcher is a position in its group's list, so an event for a thousand watchers costs one append
+and a thousand slices. A watcher is *armed* when it has caught up and waits to be notified of the next change. It is notified once, and is
+armed again only when it has read its changes, so a watcher that does not read costs nothing.
 
-A group keeps about ``RECENT_MAX`` changes. A watcher that is further behind, or starts in the past, reads the store's log. If that is
+A group keeps about ``RECENT_MAX`` changes. A watcher that is further behind, or starts in the past, reads the store's log. If the log is
 compacted, the watcher ends with Compacted, as in etcd.
 
-Upstream: etcd ``server/storage/mvcc/watchable_store.go``. Differs: a slow watcher reads as much as it asks for, and not 1,000 revisions
-every 100 ms. The messages of a watch stream are in ``streams`` and ``api/watch_stream``.
+Upstream: etcd ``server/storage/mvcc/watchable_store.go``. Differs: a slow watcher reads as much as it asks for, rather than 1,000 revisions
+every 100 ms. The messages of a watch stream are in ``streams.py`` and ``api/watch_stream.py``.
 """
 
 from bisect import bisect_right
@@ -21,15 +22,18 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
 
 RECENT_MAX = 8192
-LOG_PAGE = 4096
-LOG_PAGE_MIN = 256
-FROM_KEY = b"\0"
+LOG_PAGE = 4096  # how many changes a watcher without a limit reads from the store's log at a time
+LOG_PAGE_MIN = 256  # the smallest such page for a watcher with a limit
+FROM_KEY = b"\0"  # as a range_end, it selects all keys from the start key on; it is also the smallest key
 
 
 class Group:
-    """The watchers of the range [key, stop); a ``stop`` of None is no end. ``recent[i]`` is the group's change number ``base + i``."""
+    """The watchers of the key range [key, stop) that want the same kinds of event. A ``stop`` of None means that the range has no end.
 
-    __slots__ = ("armed", "base", "deletes", "key", "notified", "puts", "recent", "stop", "watcher_count")
+    The group numbers its changes from 0, and keeps the latest in ``recent``: ``recent[i]`` is change number ``base + i``.
+    """
+
+    __slots__ = ("armed", "base", "deletes", "key", "notified_count", "puts", "recent", "stop", "watcher_count")
 
     def __init__(self, key: bytes, stop: bytes | None, puts: bool, deletes: bool) -> None:
         self.key = key
@@ -38,7 +42,7 @@ class Group:
         self.deletes = deletes
         self.recent: list[Change] = []
         self.base = 0
-        self.notified = 0  # the number of the first change of which its watchers were not notified
+        self.notified_count = 0  # the watchers were notified of the changes with lower numbers than this
         self.armed: list[Watcher] = []  # to be notified of the next change
         self.watcher_count = 0
 
@@ -50,18 +54,18 @@ class Group:
 
     def notify(self) -> None:
         """Notify the armed watchers, and drop changes of which they were notified long ago."""
-        surplus = self.notified - self.base - RECENT_MAX
+        surplus = self.notified_count - self.base - RECENT_MAX
         if surplus > RECENT_MAX:
             del self.recent[:surplus]
             self.base += surplus
-        self.notified = self.base + len(self.recent)
+        self.notified_count = self.base + len(self.recent)
         armed, self.armed = self.armed, []
         for watcher in armed:
             watcher.notify()
 
 
 class Watcher:
-    """One watch, which has taken all changes up to ``revision``. ``WatchHub.watch`` creates it."""
+    """One watch. It has read all changes up to ``revision``. ``WatchHub.watch`` creates it."""
 
     __slots__ = ("_group", "_hub", "_position", "is_armed", "on_ready", "revision")
 
@@ -69,25 +73,26 @@ class Watcher:
         self._hub: WatchHub | None = hub
         self._group = group
         self._position = -1  # the number of its next change in the group; -1: unknown, so it reads the store's log
-        self.is_armed = False  # it is in the group's ``armed``
+        self.is_armed = False  # whether it is in its group's ``armed`` list
         self.revision = revision
         self.on_ready = on_ready
 
     @property
     def is_over(self) -> bool:
-        """True once cancelled or compacted."""
+        """Whether the watch has ended, by cancellation or compaction."""
         return self._hub is None
 
     @property
     def is_behind(self) -> bool:
-        """Whether there may be something to take."""
+        """Whether the store has revisions that this watcher has not read yet."""
         return self._hub is not None and self.revision < self._hub.store.revision
 
     def take(self, limit: int = 0) -> list[Change]:
-        """Return the changes after ``revision``, in order. Once it has caught up, ``on_ready`` is called at the next change.
+        """Return the changes after ``revision``, in order. Once the watcher has caught up, ``on_ready`` is called at the next change.
 
-        With a ``limit`` it stops after the revision that reaches it, and ``is_behind`` stays true. O(changes taken) for recent changes, and
-        O(changes in the log) further back. Raises Compacted, and ends, if changes after ``revision`` are gone.
+        With a ``limit``, the result ends with the revision in which the limit is reached, and ``is_behind`` stays true. The cost is
+        O(changes returned) for recent changes, and O(changes in the log) further back. Raises Compacted, and ends the watch, if changes
+        after ``revision`` were compacted.
         """
         hub, group = self._hub, self._group
         if hub is None:
@@ -100,17 +105,19 @@ class Watcher:
         return found
 
     def _take_recent(self, hub: "WatchHub", start: int, limit: int) -> list[Change]:
+        """Read from the group's ``recent`` list, beginning at the index ``start``."""
         recent = self._group.recent
         stop = size = len(recent)
         while start < size and recent[start].revision <= self.revision:  # a watch that starts at a future revision skips these
             start += 1
         if limit and start + limit < size:
-            stop = whole_revisions(recent, start + limit)
+            stop = next_revision_boundary(recent, start + limit)
         self._position = self._group.base + stop
         self.revision = recent[stop - 1].revision if stop < size else max(self.revision, hub.revision)
         return recent[start:stop]
 
     def _take_log(self, hub: "WatchHub", limit: int) -> list[Change]:
+        """Read from the store's log, for changes that the group does not have."""
         found: list[Change] = []
         while self.revision < hub.revision and not (limit and len(found) >= limit):
             try:
@@ -121,7 +128,7 @@ class Watcher:
             self.revision = changes[-1].revision if changes else hub.revision  # a new store has no changes
             found += self._group.select(changes)
         if limit and len(found) > limit:
-            stop = whole_revisions(found, limit)
+            stop = next_revision_boundary(found, limit)
             if stop < len(found):
                 self.revision = found[stop - 1].revision
                 del found[stop:]
@@ -130,7 +137,7 @@ class Watcher:
         return found
 
     def notify(self) -> None:
-        """Call ``on_ready``, unless a ``take`` has already caught up; then wait for the next change."""
+        """Call ``on_ready``. If the watcher has already caught up, arm it for the next change instead."""
         self.is_armed = False
         if self._hub is None:
             return
@@ -151,7 +158,7 @@ class Watcher:
             self._hub = None
 
 
-def whole_revisions(changes: list[Change], stop: int) -> int:
+def next_revision_boundary(changes: list[Change], stop: int) -> int:
     """Return the first index from ``stop`` on that does not split a revision."""
     while stop < len(changes) and changes[stop].revision == changes[stop - 1].revision:
         stop += 1
@@ -159,7 +166,7 @@ def whole_revisions(changes: list[Change], stop: int) -> int:
 
 
 class WatchHub:
-    """All watches on one store, whose changes up to ``revision`` are in the groups. O(log ranges + matching groups) per change."""
+    """All watches on one store. Changes up to ``revision`` are already in the groups. O(log ranges + matching groups) per change."""
 
     def __init__(self, kernel: Kernel, store: RevisionStore) -> None:
         self.store = store
@@ -168,10 +175,10 @@ class WatchHub:
         self._listener = store.on_change(self._wakeup.set)
         store.before_compact(self.collect)  # so that a synced watcher loses nothing to a compaction in the same instant
         self._groups: dict[tuple[bytes, bytes | None, bool, bool], Group] = {}
-        self._bounds: list[bytes] = []  # the ends of all ranges, sorted
+        self._bounds: list[bytes] = []  # the start and stop keys of all ranges, sorted; with ``_covers`` it forms the index
         self._covers: list[list[Group]] = [[]]  # _covers[i]: the groups that cover the keys from _bounds[i - 1] up to _bounds[i]
-        self._touched: dict[Group, None] = {}  # groups with changes of which their watchers were not notified
-        self._starting: list[Watcher] = []  # new ones that start in the past
+        self._changed_groups: dict[Group, None] = {}  # groups with changes of which their watchers were not notified
+        self._new_watchers: list[Watcher] = []  # watchers that start in the past and have not been notified yet
 
     def watch(
         self,
@@ -182,10 +189,11 @@ class WatchHub:
         puts: bool = True,
         deletes: bool = True,
     ) -> Watcher:
-        """Watch a range, given as for the store's ``range``, from ``start_revision`` on (0: the next), for puts, deletes or both.
+        """Watch a key, or the range up to ``range_end``, from ``start_revision`` (0 means the next revision).
 
-        ``on_ready()`` is called in a later event once there may be something to ``take``, and again only after a take. A new range costs
-        O(ranges + their overlaps) at the next change. Raises KeyNotProvided, WatchRangeEmpty, Compacted.
+        ``puts`` and ``deletes`` select the kinds of event. ``on_ready()`` is called from a later kernel event when there may be something
+        to ``take``, and is not called again before a ``take``. A new range costs O(ranges + their overlaps) at the next change. Raises
+        KeyNotProvided, WatchRangeEmpty, Compacted.
         """
         if not key:
             raise KeyNotProvided
@@ -199,10 +207,10 @@ class WatchHub:
         self._listener.arm()
         watcher = Watcher(self, group, start_revision - 1 if start_revision else self.revision, on_ready)
         if watcher.revision < self.revision:
-            self._starting.append(watcher)
+            self._new_watchers.append(watcher)
             self._wakeup.set()
         else:
-            watcher.take()
+            watcher.take()  # there is nothing to read, but this sets its position and arms it
         return watcher
 
     def collect(self) -> None:
@@ -217,43 +225,44 @@ class WatchHub:
         self.revision = self.store.revision
         self._listener.arm()
         if not self._bounds and self._groups:
-            self._map_ranges()
-        bounds, covers, touched = self._bounds, self._covers, self._touched
+            self._build_index()
+        bounds, covers, changed_groups = self._bounds, self._covers, self._changed_groups
         if len(self._groups) == 1:
             group = next(iter(self._groups.values()))
             if group.key == FROM_KEY and group.stop is None and group.puts and group.deletes:  # an apiserver's watch on all keys
                 group.recent += changes
-                touched[group] = None
+                changed_groups[group] = None
                 return
         for change in changes:
             for group in covers[bisect_right(bounds, change.key)]:
-                if group.deletes if change.is_delete else group.puts:
+                is_wanted = group.deletes if change.is_delete else group.puts
+                if is_wanted:
                     group.recent.append(change)
-                    touched[group] = None
+                    changed_groups[group] = None
 
     def leave(self, group: Group) -> None:
         """Remove a watcher from its group, and the group with its last watcher."""
         group.watcher_count -= 1
         if not group.watcher_count:
             del self._groups[group.key, group.stop, group.puts, group.deletes]
-            self._forget_map()
+            self._invalidate_index()
 
     def _join(self, key: bytes, stop: bytes | None, puts: bool, deletes: bool) -> Group:
-        name = (key, stop, puts, deletes)
-        group = self._groups.get(name)
+        group_key = (key, stop, puts, deletes)
+        group = self._groups.get(group_key)
         if group is None:
-            group = self._groups[name] = Group(key, stop, puts, deletes)
-            self._forget_map()
+            group = self._groups[group_key] = Group(key, stop, puts, deletes)
+            self._invalidate_index()
         group.watcher_count += 1
         return group
 
-    def _forget_map(self) -> None:
+    def _invalidate_index(self) -> None:
         self._bounds = []
         self._covers = [[]]
 
-    def _map_ranges(self) -> None:
-        """Sweep over the ends of all ranges and note which groups cover the keys after each."""
-        ends: dict[bytes, tuple[list[Group], list[Group]]] = {}
+    def _build_index(self) -> None:
+        """Compute ``_bounds`` and ``_covers`` by a sweep over the start and stop keys of all ranges."""
+        ends: dict[bytes, tuple[list[Group], list[Group]]] = {}  # key -> (the groups that start there, the groups that stop there)
         for group in self._groups.values():
             ends.setdefault(group.key, ([], []))[0].append(group)
             if group.stop is not None:
@@ -269,10 +278,10 @@ class WatchHub:
 
     def _notify(self) -> None:
         self.collect()
-        touched, self._touched = self._touched, {}
-        starting, self._starting = self._starting, []
-        for watcher in starting:
+        changed_groups, self._changed_groups = self._changed_groups, {}
+        new_watchers, self._new_watchers = self._new_watchers, []
+        for watcher in new_watchers:
             if not watcher.is_armed:  # an armed one has caught up already, and its group notifies it
                 watcher.notify()
-        for group in touched:
+        for group in changed_groups:
             group.notify()

@@ -1,7 +1,9 @@
-"""etcd's v3 API on one member, without sockets: a unary call is a coroutine from a message to a message, and a stream is an object.
+"""etcd's v3 API on one member, independent of any transport.
 
-- ``kv``, ``lease``, ``cluster``, ``maintenance``, ``auth``, ``concurrency``: the services.
-- ``watch_stream``, ``lease_stream``, ``snapshot_stream``: the streaming calls.
-- ``server``: the table of methods. ``exchange``: the interface to transports.
-- ``context``: what all calls share. ``calls``: runs coroutines without an event loop.
+A unary call is a coroutine that takes a request message and returns a response message. A streaming call is an object.
+
+- ``kv``, ``lease``, ``cluster``, ``maintenance``, ``auth`` and ``concurrency`` implement the services.
+- ``watch_stream``, ``lease_stream`` and ``snapshot_stream`` implement the streaming calls.
+- ``server`` maps method paths to handlers, and ``exchange`` is the interface that transports call.
+- ``context`` has the state and helpers that all calls share, and ``calls`` runs coroutines without an event loop.
 """

@@ -1,4 +1,7 @@
-"""The Auth service. Passwords are hashed and checked here, so that none is in the log. Upstream: etcd ``v3_server.go``."""
+"""The handlers of etcd's Auth service. Passwords are hashed and checked here, so that no clear-text password reaches the Raft log.
+
+Upstream: etcd ``v3_server.go``.
+"""
 
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -10,8 +13,8 @@ from kubesim.etcd.auth.tokens import LETTERS, PREFIX_LENGTH
 from kubesim.etcd.wire.codec import Fields
 
 
-def proposed(kind: str) -> Callable[[Context, Call, Fields], Coroutine[Any, Any, Fields]]:
-    """Return a handler that only proposes its request."""
+def proposing_handler(kind: str) -> Callable[[Context, Call, Fields], Coroutine[Any, Any, Fields]]:
+    """Return a handler that proposes its request unchanged, as the InternalRaftRequest field ``kind``."""
 
     async def handler(context: Context, call: Call, message: Fields) -> Fields:
         return context.with_header(await context.propose(call, kind, message))
@@ -20,33 +23,33 @@ def proposed(kind: str) -> Callable[[Context, Call, Fields], Coroutine[Any, Any,
 
 
 async def authenticate(context: Context, call: Call, message: Fields) -> Fields:
-    """Log a user in and return a token."""
+    """Check a user's password and return a token. Start again if users or roles change before the login is applied."""
     await context.read_barrier()
     name, password = message.get("name", ""), message.get("password", "")
     while True:
         auth = context.state.auth
-        stored, revision = auth.password_hash_of(name), auth.revision
-        if not matches(password, stored):
+        stored_hash, revision = auth.password_hash_of(name), auth.revision
+        if not matches(password, stored_hash):
             raise LoginFailed
         prefix = "".join(LETTERS[context.random.below(len(LETTERS))] for _ in range(PREFIX_LENGTH))
-        answer = await context.propose(call, "authenticate", {"name": name, "simple_token": prefix}, as_user=False)
+        response = await context.propose(call, "authenticate", {"name": name, "simple_token": prefix}, as_user=False)
         if context.state.auth.revision == revision:
-            return context.with_header(answer)
+            return context.with_header(response)
 
 
 async def user_add(context: Context, call: Call, message: Fields) -> Fields:
     """Add a user, with or without a password."""
     if not message.get("options", {}).get("no_password"):
-        message = _hashed(context, message)
+        message = _with_hashed_password(context, message)
     return context.with_header(await context.propose(call, "auth_user_add", message))
 
 
 async def user_change_password(context: Context, call: Call, message: Fields) -> Fields:
     """Change a password."""
     if message.get("password"):
-        message = _hashed(context, message)
+        message = _with_hashed_password(context, message)
     return context.with_header(await context.propose(call, "auth_user_change_password", message))
 
 
-def _hashed(context: Context, message: Fields) -> Fields:
+def _with_hashed_password(context: Context, message: Fields) -> Fields:
     return {**message, "password": "", "hashedPassword": context.passwords.hash_of(message.get("password", ""))}

@@ -1,10 +1,12 @@
-"""Runs coroutines without an event loop: a coroutine awaits an ``Answer``, and is resumed by the call that gives it.
+"""A minimal future and task, which run the coroutines of etcd's API without an event loop.
 
->>> answer = Answer()
+A coroutine awaits an ``Answer``, and is resumed synchronously by the call that resolves it.
+
+>>> future = Answer()
 >>> async def call():
-...     return await answer + 1
+...     return await future + 1
 >>> _ = start(call(), print)
->>> answer.give(41)
+>>> future.give(41)
 42 None
 """
 
@@ -15,30 +17,31 @@ Done = Callable[[Any, Exception | None], object]
 
 
 class Answer:
-    """A minimal future: it is given once, and awaited by one coroutine."""
+    """A result that is resolved once and awaited by one coroutine."""
 
-    __slots__ = ("_error", "_is_given", "_value", "_waiter")
+    __slots__ = ("_error", "_is_resolved", "_value", "_waiter")
 
     def __init__(self) -> None:
-        self._is_given = False
+        self._is_resolved = False
         self._value: Any = None
         self._error: Exception | None = None
         self._waiter: Callable[[], object] | None = None
 
     def give(self, value: Any = None, error: Exception | None = None) -> None:
         """Set the value or the error, and resume the waiting coroutine at once. Later calls are ignored."""
-        if self._is_given:
+        if self._is_resolved:
             return
-        self._is_given, self._value, self._error = True, value, error
+        self._is_resolved = True
+        self._value, self._error = value, error
         if self._waiter is not None:
             self._waiter()
 
     def then(self, waiter: Callable[[], object]) -> None:
-        """Call ``waiter`` when it is given."""
+        """Call ``waiter`` when this future is resolved."""
         self._waiter = waiter
 
     def __await__(self) -> Generator["Answer", None, Any]:
-        if not self._is_given:
+        if not self._is_resolved:
             yield self
         if self._error is not None:
             raise self._error
@@ -46,11 +49,11 @@ class Answer:
 
 
 def _ignore(value: Any, error: Exception | None) -> None:
-    """Replaces the callback of a finished call, so that no reference cycle is left."""
+    """Do nothing. This replaces the callback of a finished task, so that no reference cycle is left."""
 
 
-class Running:
-    """A running coroutine."""
+class Task:
+    """A running coroutine, and the callback that receives its result."""
 
     __slots__ = ("_coroutine", "_done")
 
@@ -59,7 +62,7 @@ class Running:
         self._done = done
 
     def step(self) -> None:
-        """Run until the coroutine ends or awaits an Answer that is not given yet."""
+        """Run the coroutine until it ends or awaits an unresolved future."""
         coroutine = self._coroutine
         if coroutine is None:
             return
@@ -71,12 +74,14 @@ class Running:
             self._end(None, error)
 
     def _end(self, value: Any, error: Exception | None) -> None:
-        done, self._done, self._coroutine = self._done, _ignore, None
+        done, self._done = self._done, _ignore
+        self._coroutine = None
         done(value, error)
 
     def cancel(self) -> None:
-        """Close the coroutine without calling back. What it has proposed may still be applied."""
-        coroutine, self._coroutine, self._done = self._coroutine, None, _ignore
+        """Close the coroutine without calling the callback. A write that it has already proposed may still be applied."""
+        coroutine, self._coroutine = self._coroutine, None
+        self._done = _ignore
         if coroutine is not None:
             coroutine.close()
 
@@ -86,8 +91,8 @@ class Running:
         return self._coroutine is None
 
 
-def start(coroutine: Coroutine[Answer, None, Any], done: Done) -> Running:
-    """Start a call; ``done(value, None)`` or ``done(None, error)`` is called once, maybe before this returns."""
-    running = Running(coroutine, done)
-    running.step()
-    return running
+def start(coroutine: Coroutine[Answer, None, Any], done: Done) -> Task:
+    """Start a coroutine. ``done(value, None)`` or ``done(None, error)`` is called once, possibly before this returns."""
+    task = Task(coroutine, done)
+    task.step()
+    return task

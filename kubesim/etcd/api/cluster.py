@@ -1,6 +1,6 @@
-"""The Cluster service: listing and changing the members.
+"""The handlers of etcd's Cluster service, which lists and changes the members.
 
-A member's ``host`` is its peer URLs, joined by commas. Upstream: etcd ``server/etcdserver/api/v3rpc/member.go``, ``server.go``.
+``MemberInfo.host`` holds a member's peer URLs, joined by commas. Upstream: etcd ``server/etcdserver/api/v3rpc/member.go``, ``server.go``.
 """
 
 from collections.abc import Iterable
@@ -23,38 +23,39 @@ def member_message(info: MemberInfo) -> Fields:
 
 
 def member_messages(members: Iterable[MemberInfo]) -> list[Fields]:
-    """Return members by ID."""
+    """Return the members as messages, sorted by ID."""
     return [member_message(info) for info in sorted(members, key=lambda info: info.member_id)]
 
 
-def _answer(context: Context, **fields: object) -> Fields:
-    return {"header": context.identity(), **fields, "members": member_messages(context.member.members.by_id.values())}
+def _response(context: Context, **fields: object) -> Fields:
+    """Return a response with a header, the given fields, and the current list of members."""
+    return {"header": context.base_header(), **fields, "members": member_messages(context.member.members.by_id.values())}
 
 
 async def add(context: Context, call: Call, message: Fields) -> Fields:
     """Add a member, as a learner or as a voter."""
     urls = sorted_urls(message.get("peerURLs", []))
     context.require_admin(call)
-    before = set(context.member.members.by_id)
+    ids_before = set(context.member.members.by_id)
     host = ",".join(urls)
-    await context.ask(("member_add", host, message.get("isLearner", False)))
-    added = [info for info in context.member.members.by_id.values() if info.host == host and info.member_id not in before]
-    return _answer(context, member=member_message(added[0]) if added else {})
+    await context.call_service(("member_add", host, message.get("isLearner", False)))
+    added = [info for info in context.member.members.by_id.values() if info.host == host and info.member_id not in ids_before]
+    return _response(context, member=member_message(added[0]) if added else {})
 
 
 async def remove(context: Context, call: Call, message: Fields) -> Fields:
     """Remove a member."""
     context.require_admin(call)
-    await context.ask(("member_remove", message.get("ID", 0)))
-    return _answer(context)
+    await context.call_service(("member_remove", message.get("ID", 0)))
+    return _response(context)
 
 
 async def update(context: Context, call: Call, message: Fields) -> Fields:
     """Change the peer addresses of a member."""
     urls = sorted_urls(message.get("peerURLs", []))
     context.require_admin(call)
-    await context.ask(("member_update", message.get("ID", 0), ",".join(urls)))
-    return _answer(context)
+    await context.call_service(("member_update", message.get("ID", 0), ",".join(urls)))
+    return _response(context)
 
 
 async def list_(context: Context, call: Call, message: Fields) -> Fields:
@@ -63,7 +64,7 @@ async def list_(context: Context, call: Call, message: Fields) -> Fields:
     if message.get("linearizable"):
         await context.read_barrier()
     context.require_user(call)
-    response = _answer(context)
+    response = _response(context)
     for member in response["members"]:
         member["clientURLs"] = [urls.get(url, url) for url in member["clientURLs"]]
     return response
@@ -76,6 +77,6 @@ async def promote(context: Context, call: Call, message: Fields) -> Fields:
     """
     context.require_admin(call)
     member_id = message.get("ID", 0)
-    members = await context.forward.ask(("member_promote", member_id))
-    await context.forward.catch_up(member_id)
-    return {"header": context.identity(), "members": member_messages(members)}
+    members = await context.forwarder.send_to_leader(("member_promote", member_id))
+    await context.forwarder.catch_up(member_id)
+    return {"header": context.base_header(), "members": member_messages(members)}

@@ -1,5 +1,6 @@
-"""The Lock and Election services. Each contender puts a leased key under a prefix, and the oldest key holds the lock or leads.
+"""The handlers of etcd's Lock and Election services.
 
+Each contender puts a key with its lease under a common prefix. The contender with the oldest key holds the lock, or leads the election.
 Upstream: etcd ``server/etcdserver/api/v3lock``, ``v3election``, ``client/v3/concurrency``.
 """
 
@@ -11,29 +12,30 @@ from kubesim.etcd.api import lease as leases
 from kubesim.etcd.api.calls import Answer
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.unavailable import UNKNOWN
 from kubesim.etcd.wire.codec import Fields
 
-SESSION_TTL_SECONDS = 60
+SESSION_TTL_SECONDS = 60  # the TTL of the lease that is granted for a contender without one
 
 
 class SessionExpired(EtcdError):
     """The lease expired while the call waited for the lock."""
 
-    code = 2
+    code = UNKNOWN
     message = "mutex: session is expired"
 
 
 class NotElected(EtcdError):
     """The caller is not, or no longer, the leader."""
 
-    code = 2
+    code = UNKNOWN
     message = "election: not leader"
 
 
 class NoElectionLeader(EtcdError):
     """The election has no candidate."""
 
-    code = 2
+    code = UNKNOWN
     message = "election: no leader"
 
 
@@ -51,17 +53,17 @@ def prefix_end(prefix: bytes) -> bytes:
 
 async def lock(context: Context, call: Call, message: Fields) -> Fields:
     """Wait for a lock and return the key that holds it."""
-    _, key, header = await _queue(context, call, message.get("name", b"") + b"/", message.get("lease", 0), b"")
+    _, key, header = await _acquire(context, call, message.get("name", b"") + b"/", message.get("lease", 0), b"")
     return {"header": header, "key": key}
 
 
 async def unlock(context: Context, call: Call, message: Fields) -> Fields:
     """Release a lock."""
-    answer = await kv.delete_range(context, call, {"key": message.get("key", b"")})
-    return {"header": answer["header"]}
+    response = await kv.delete_range(context, call, {"key": message.get("key", b"")})
+    return {"header": response["header"]}
 
 
-async def _queue(context: Context, call: Call, prefix: bytes, lease: int, value: bytes) -> tuple[KeyValue, bytes, Fields]:
+async def _acquire(context: Context, call: Call, prefix: bytes, lease: int, value: bytes) -> tuple[KeyValue, bytes, Fields]:
     """Put a key under the prefix and wait until it is the oldest. Return its key-value, the key, and a response header.
 
     If the call is cancelled, the key stays until its lease ends.
@@ -74,20 +76,20 @@ async def _queue(context: Context, call: Call, prefix: bytes, lease: int, value:
         "success": [{"request_put": {"key": key, "value": value, "lease": lease}}, {"request_range": {"key": key}}],
         "failure": [{"request_range": {"key": key}}],
     }
-    answer = await kv.txn(context, call, txn)
-    record = answer["responses"][-1]["response_range"]["kvs"][0]
-    if not answer["succeeded"] and value and record.value != value:
+    response = await kv.txn(context, call, txn)
+    record = response["responses"][-1]["response_range"]["kvs"][0]
+    if not response["succeeded"] and value and record.value != value:
         await kv.put(context, call, {"key": key, "value": value, "lease": lease})
-    await _wait_for_turn(context, call, prefix, record.create_revision - 1)
-    mine = await kv.range_(context, call, {"key": key})
-    if not mine["kvs"]:
+    await _wait_for_older_keys(context, call, prefix, record.create_revision - 1)
+    reread = await kv.range_(context, call, {"key": key})
+    if not reread["kvs"]:
         raise SessionExpired
-    return mine["kvs"][0], key, mine["header"]
+    return reread["kvs"][0], key, reread["header"]
 
 
-async def _wait_for_turn(context: Context, call: Call, prefix: bytes, create_revision_max: int) -> None:
+async def _wait_for_older_keys(context: Context, call: Call, prefix: bytes, create_revision_max: int) -> None:
     """Wait until no key under the prefix was created at or before this revision."""
-    newest_before: Fields = {
+    predecessor_request: Fields = {
         "key": prefix,
         "range_end": prefix_end(prefix),
         "sort_target": "CREATE",
@@ -96,23 +98,23 @@ async def _wait_for_turn(context: Context, call: Call, prefix: bytes, create_rev
         "max_create_revision": create_revision_max,
     }
     while True:
-        answer = await kv.range_(context, call, newest_before)
-        if not answer["kvs"]:
+        response = await kv.range_(context, call, predecessor_request)
+        if not response["kvs"]:
             return
-        await _deletion(context, answer["kvs"][0].key, answer["header"]["revision"])
+        await _wait_for_deletion(context, response["kvs"][0].key, response["header"]["revision"])
 
 
-async def _deletion(context: Context, key: bytes, revision: int) -> None:
+async def _wait_for_deletion(context: Context, key: bytes, revision: int) -> None:
     """Wait until a key that existed at this revision is deleted."""
     while True:
-        await _change(context, key, None, revision)
+        await _wait_for_change(context, key, None, revision)
         record = context.state.store.get(key)
         if record is None:
             return
         revision = context.state.store.revision
 
 
-async def _change(context: Context, key: bytes, range_end: bytes | None, revision: int) -> None:
+async def _wait_for_change(context: Context, key: bytes, range_end: bytes | None, revision: int) -> None:
     """Wait until a range changes after this revision, or a snapshot replaces the member's state."""
     changed = Answer()
     watcher = context.hub.watch(key, range_end, revision + 1, changed.give)
@@ -128,9 +130,9 @@ async def _change(context: Context, key: bytes, range_end: bytes | None, revisio
 
 
 async def campaign(context: Context, call: Call, message: Fields) -> Fields:
-    """Wait to lead, and proclaim a value."""
+    """Wait until the caller leads the election, with the value that it proclaims."""
     name = message.get("name", b"")
-    record, key, header = await _queue(context, call, name + b"/", message.get("lease", 0), message.get("value", b""))
+    record, key, header = await _acquire(context, call, name + b"/", message.get("lease", 0), message.get("value", b""))
     return {"header": header, "leader": {"name": name, "key": key, "rev": record.create_revision, "lease": record.lease}}
 
 
@@ -138,21 +140,22 @@ async def proclaim(context: Context, call: Call, message: Fields) -> Fields:
     """Change the value that the leader has proclaimed."""
     leader = _leader_of(message)
     put = {"key": leader.get("key", b""), "value": message.get("value", b""), "lease": leader.get("lease", 0)}
-    return await _as_leader(context, call, leader, {"request_put": put}, must_lead=True)
+    return await _execute_if_leader(context, call, leader, {"request_put": put}, must_lead=True)
 
 
 async def resign(context: Context, call: Call, message: Fields) -> Fields:
     """Give up the leadership. Does nothing if the caller is not the leader."""
     leader = _leader_of(message)
-    return await _as_leader(context, call, leader, {"request_delete_range": {"key": leader.get("key", b"")}}, must_lead=False)
+    return await _execute_if_leader(context, call, leader, {"request_delete_range": {"key": leader.get("key", b"")}}, must_lead=False)
 
 
-async def _as_leader(context: Context, call: Call, leader: Fields, operation: Fields, must_lead: bool) -> Fields:
+async def _execute_if_leader(context: Context, call: Call, leader: Fields, operation: Fields, must_lead: bool) -> Fields:
+    """Execute an operation if the leader key still exists. If it does not and ``must_lead`` is set, raise NotElected."""
     compare = {"key": leader.get("key", b""), "target": "CREATE", "create_revision": leader.get("rev", 0)}
-    answer = await kv.txn(context, call, {"compare": [compare], "success": [operation]})
-    if must_lead and not answer["succeeded"]:
+    response = await kv.txn(context, call, {"compare": [compare], "success": [operation]})
+    if must_lead and not response["succeeded"]:
         raise NotElected
-    return {"header": answer["header"]}
+    return {"header": response["header"]}
 
 
 def _leader_of(message: Fields) -> Fields:
@@ -162,17 +165,17 @@ def _leader_of(message: Fields) -> Fields:
     return leader
 
 
-def _oldest(name: bytes) -> Fields:
+def _oldest_key_request(name: bytes) -> Fields:
     prefix = name + b"/"
     return {"key": prefix, "range_end": prefix_end(prefix), "sort_target": "CREATE", "sort_order": "ASCEND", "limit": 1}
 
 
 async def leader(context: Context, call: Call, message: Fields) -> Fields:
     """Return the leader's key."""
-    answer = await kv.range_(context, call, _oldest(message.get("name", b"")))
-    if not answer["kvs"]:
+    response = await kv.range_(context, call, _oldest_key_request(message.get("name", b"")))
+    if not response["kvs"]:
         raise NoElectionLeader
-    return {"header": answer["header"], "kv": answer["kvs"][0]}
+    return {"header": response["header"], "kv": response["kvs"][0]}
 
 
 async def observe(context: Context, call: Call, message: Fields, send: Callable[[Fields], object]) -> None:
@@ -181,9 +184,9 @@ async def observe(context: Context, call: Call, message: Fields, send: Callable[
     prefix = name + b"/"
     sent_revision = 0
     while True:
-        answer = await kv.range_(context, call, _oldest(name))
-        header = answer["header"]
-        if answer["kvs"] and answer["kvs"][0].mod_revision > sent_revision:
-            sent_revision = answer["kvs"][0].mod_revision
-            send({"header": header, "kv": answer["kvs"][0]})
-        await _change(context, prefix, prefix_end(prefix), header["revision"])
+        response = await kv.range_(context, call, _oldest_key_request(name))
+        header = response["header"]
+        if response["kvs"] and response["kvs"][0].mod_revision > sent_revision:
+            sent_revision = response["kvs"][0].mod_revision
+            send({"header": header, "kv": response["kvs"][0]})
+        await _wait_for_change(context, prefix, prefix_end(prefix), header["revision"])

@@ -1,5 +1,6 @@
-"""What all calls of the API share: the member and its settings, authentication, response headers, proposals and read barriers.
+"""The state and helpers that all handlers of etcd's API share: authentication, response headers, proposals and linearizable reads.
 
+Every handler takes the member's ``Context``, the ``Call`` with the client's metadata, and the request message as a dict (``Fields``).
 Upstream: etcd ``server/etcdserver/v3_server.go`` (processInternalRaftRequestOnce, linearizableReadNotify), ``api/v3rpc/header.go``.
 """
 
@@ -10,7 +11,7 @@ from typing import Any
 
 from kubesim.etcd.alarms import QUOTA_BYTES
 from kubesim.etcd.api.calls import Answer
-from kubesim.etcd.api.forward import Forward
+from kubesim.etcd.api.forward import Forwarder
 from kubesim.etcd.auth.errors import InvalidToken, UserEmpty
 from kubesim.etcd.auth.passwords import COST, Passwords
 from kubesim.etcd.auth.store import Caller
@@ -29,8 +30,8 @@ from kubesim.kernel.time import SECOND
 
 VERSION = "3.6.13"
 CLUSTER_VERSION = "3.6"
-OVERHEAD_BYTES = 512 << 10  # a gRPC message may exceed the request limit by so much
-INTERNAL = MESSAGES["InternalRaftRequest"]
+OVERHEAD_BYTES = 512 << 10  # a gRPC message may exceed the request limit by this much
+INTERNAL_RAFT_REQUEST = MESSAGES["InternalRaftRequest"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +39,9 @@ class ApiSettings:
     """The settings of the API; the defaults are etcd's."""
 
     operations_max: int = OPERATIONS_MAX
-    request_bytes_max: int = 3 << 19
+    request_bytes_max: int = 3 << 19  # 1.5 MiB
     quota_bytes: int = QUOTA_BYTES  # 0: no quota
-    progress_ns: int = 600 * SECOND
+    progress_ns: int = 600 * SECOND  # the interval between progress notifications of an idle watch
     password_cost: int = COST
     token_ttl_ns: int = TOKEN_TTL_NS
 
@@ -62,7 +63,7 @@ class Call:
 
 
 class Context:
-    """One member as its API sees it."""
+    """One member and the state of its API. There is one context per member, which all calls share."""
 
     def __init__(self, member: Member, service: Service, settings: ApiSettings, cluster_id: int) -> None:
         self.member = member
@@ -71,19 +72,20 @@ class Context:
         self.cluster_id = cluster_id
         self.random = member.kernel.rng(f"etcd/{member.name}/api")
         self.passwords = Passwords(settings.password_cost, self.random)
-        self.forward = Forward(member, service)
-        self.hub: WatchHub
+        self.forwarder = Forwarder(member, service)
+        self.hub: WatchHub  # the watches on the member's current store
         self.on_state: list[Callable[[], object]] = []  # called after a start or a snapshot has replaced the state
-        self.storage_old_until_ns = 0  # as in etcd, a member that joins reports storage v3.5 at first
+        self.storage_old_until_ns = 0  # as in etcd, a member that has just joined reports storage v3.5, until this time
         self.leader_changes = 0
         self.disk_error: EtcdError | None = None  # set while the log cannot be written
-        self._lead = NONE
+        self._last_leader_id = NONE
         self._request_number = 0
-        self._proposed: dict[int, Answer] = {}
+        self._pending_proposals: dict[int, Answer] = {}
         member.on_state.append(self._take_state)
-        member.on_leader.append(self._note_leader)
+        member.on_leader.append(self._count_leader_change)
 
     def _take_state(self) -> None:
+        """Apply the API's settings to the member's new state, and create a watch hub for its store."""
         state = self.member.state
         state.backend.quota_bytes = self.settings.quota_bytes
         state.tokens.ttl_ns = self.settings.token_ttl_ns
@@ -91,28 +93,28 @@ class Context:
         for listener in self.on_state:
             listener()
 
-    def _note_leader(self) -> None:
+    def _count_leader_change(self) -> None:
         lead = self.member.node.raft.lead
-        if lead not in (NONE, self._lead):
-            self._lead = lead
+        if lead not in (NONE, self._last_leader_id):
+            self._last_leader_id = lead
             self.leader_changes += 1
 
     def refuse_writes(self, error: EtcdError | None) -> None:
         """Fail all writes with an error, including those in flight, until this is called with None."""
         self.disk_error = error
         if error is not None:
-            for answer in list(self._proposed.values()):
-                answer.give(None, error)
+            for future in list(self._pending_proposals.values()):
+                future.give(None, error)
 
     @property
     def state(self) -> State:
-        """What the member has applied."""
+        """The member's applied state."""
         return self.member.state
 
     # -- authentication
 
     def caller(self, call: Call) -> Caller:
-        """Return the user of a call; an anonymous one if authentication is off or there are no credentials. Raises InvalidToken."""
+        """Return the user of a call, who is anonymous if authentication is off or there are no credentials. Raises InvalidToken."""
         auth = self.state.auth
         if not auth.enabled:
             return Caller()
@@ -150,17 +152,17 @@ class Context:
         """The version of the storage, as etcd would report it."""
         return "3.5.0" if self.member.clock.now_ns < self.storage_old_until_ns else f"{CLUSTER_VERSION}.0"
 
-    def identity(self) -> Fields:
-        """Return a header without a revision."""
+    def base_header(self) -> Fields:
+        """Return a response header with the cluster ID, the member ID and the term, but no revision."""
         member = self.member
         return {"cluster_id": self.cluster_id, "member_id": member.member_id, "raft_term": member.node.raft.term}
 
-    def with_header(self, answer: Fields) -> Fields:
-        """Complete the header of a response. Unless it has a revision, it gets the store's."""
-        header = answer.get("header")
+    def with_header(self, response: Fields) -> Fields:
+        """Complete a response's header in place, and return the response. The revision defaults to the store's current one."""
+        header = response.get("header")
         revision = header.get("revision") if header else 0
-        answer["header"] = {**self.identity(), "revision": revision or self.state.store.revision}
-        return answer
+        response["header"] = {**self.base_header(), "revision": revision or self.state.store.revision}
+        return response
 
     # -- the log
 
@@ -170,26 +172,30 @@ class Context:
         With ``as_user`` false the request has no user, as for a login or an internal one.
         """
         self._request_number += 1
-        number = (self.member.member_id & 0xFFFF) << 48 | (self.member.epoch & 0xFFFF) << 32 | self._request_number & 0xFFFFFFFF
-        header: Fields = {"ID": number | 1 << 63}
+        # The ID consists of 16 bits of the member's ID, 16 bits of its epoch (the count of its starts), and 32 bits of a counter.
+        request_id = (self.member.member_id & 0xFFFF) << 48 | (self.member.epoch & 0xFFFF) << 32 | self._request_number & 0xFFFFFFFF
+        header: Fields = {"ID": request_id | 1 << 63}
         caller = self.caller(call) if as_user and self.state.auth.enabled else None
         if caller is not None and caller.revision:
             header["username"], header["auth_revision"] = caller
         request = {"header": header, kind: message}
-        encoded = encode(INTERNAL, request)
+        encoded = encode(INTERNAL_RAFT_REQUEST, request)
         if len(encoded) > self.settings.request_bytes_max:
             raise RequestTooLarge
         if self.disk_error is not None:
             raise self.disk_error
-        answer = self._proposed[number] = Answer()
+        future = self._pending_proposals[request_id] = Answer()
         try:
-            self.service.submit(("api", request, encoded), answer.give)
-            return await answer
+            self.service.submit(("api", request, encoded), future.give)
+            return await future
         finally:
-            del self._proposed[number]
+            del self._pending_proposals[request_id]
 
     def caller_urls(self) -> dict[str, str]:
-        """The URLs that the present caller must use in place of the members' published ones. Call it before the first ``await``."""
+        """Return a map from the members' published client URLs to those that the current caller must use. A subclass overrides this.
+
+        Call it before the handler's first ``await``, since the current caller may change there.
+        """
         return {}
 
     async def read_barrier(self) -> None:
@@ -202,24 +208,24 @@ class Context:
         while True:
             if self.disk_error is not None:
                 raise self.disk_error
-            answer = Answer()
-            member.reads.add(partial(answer.give, None))
+            future = Answer()
+            member.reads.add(partial(future.give, None))
             try:
-                await answer
+                await future
             except LeaderChanged:
                 if member.clock.now_ns - start_ns >= member.settings.request_timeout_ns:
                     raise
             else:
                 return
 
-    async def ask(self, request: tuple[Any, ...]) -> Any:
+    async def call_service(self, request: tuple[Any, ...]) -> Any:
         """Submit a request tuple to the member's ``Service`` and return the result."""
-        answer = Answer()
-        self.service.submit(request, answer.give)
-        return await answer
+        future = Answer()
+        self.service.submit(request, future.give)
+        return await future
 
     async def wait(self, interval_ns: int) -> None:
-        """Return after an interval."""
-        answer = Answer()
-        self.member.after(interval_ns, answer.give)
-        await answer
+        """Sleep for an interval of the member's clock."""
+        future = Answer()
+        self.member.after(interval_ns, future.give)
+        await future

@@ -1,13 +1,14 @@
-"""The interface between the API and its transports: an ``Exchange`` takes a call's requests, and sends the responses to a ``Sink``.
+"""The interface between etcd's API and its transports: gRPC, the JSON gateway and WebSockets.
 
-So gRPC, the JSON gateway and WebSockets differ only in their framing.
+For each call, the transport supplies a ``Sink`` and gets an ``Exchange`` from ``open_exchange``. It passes the client's messages to the
+exchange, which sends the responses to the sink. The transports therefore differ only in their framing.
 """
 
 from collections.abc import Callable
 from typing import Any, Protocol
 
 from kubesim.etcd.api import concurrency
-from kubesim.etcd.api.calls import Running, start
+from kubesim.etcd.api.calls import Task, start
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.api.lease_stream import LeaseStream
 from kubesim.etcd.api.server import KEEP_ALIVE, OBSERVE, SNAPSHOT, WATCH, unary
@@ -17,7 +18,7 @@ from kubesim.etcd.unavailable import NoLeader
 from kubesim.etcd.wire.codec import Fields
 from kubesim.etcd.wire.schema import Method
 
-NO_LEADER_ELECTIONS = 3
+NO_LEADER_ELECTIONS = 3  # streams that require a leader end after this many election timeouts without one
 
 
 class Sink(Protocol):
@@ -30,7 +31,7 @@ class Sink(Protocol):
         """End the call, with an error or None."""
 
     def is_full(self) -> bool:
-        """Whether the send buffer is full. The transport calls ``resume`` once it has room."""
+        """Whether the send buffer is full. The transport calls ``Exchange.resume`` once the buffer has drained."""
 
 
 class Exchange:
@@ -40,19 +41,19 @@ class Exchange:
         self._sink = sink
 
     def receive(self, message: Fields) -> None:
-        """Take a message of the client."""
+        """Handle a message from the client."""
 
     def half_close(self) -> None:
         """The client has sent its last message."""
 
     def resume(self) -> None:
-        """Continue sending: the sink has room again."""
+        """Continue sending, now that the sink's buffer has drained."""
 
     def close(self) -> None:
-        """Drop the call: the client has gone."""
+        """Abandon the call, because the client has disconnected or cancelled it."""
 
 
-class Unary(Exchange):
+class UnaryExchange(Exchange):
     """A call with one request and one response."""
 
     def __init__(self, context: Context, call: Call, method: Method, sink: Sink) -> None:
@@ -61,29 +62,29 @@ class Unary(Exchange):
         self._call = call
         self._method = method
         self._message: Fields | None = None
-        self._running: Running | None = None
+        self._task: Task | None = None
 
     def receive(self, message: Fields) -> None:
-        """Take the request."""
+        """Store the request until ``half_close``."""
         self._message = message
 
     def half_close(self) -> None:
         """Start the call, now that the request is complete."""
         message, self._message = self._message, None
-        self._running = start(unary(self._context, self._call, self._method, message or {}), self._done)
+        self._task = start(unary(self._context, self._call, self._method, message or {}), self._done)
 
-    def _done(self, answer: Any, error: Exception | None) -> None:
+    def _done(self, response: Any, error: Exception | None) -> None:
         if error is None:
-            self._sink.send(answer)
+            self._sink.send(response)
         self._sink.end(error)
 
     def close(self) -> None:
-        """Cancel it."""
-        if self._running is not None:
-            self._running.cancel()
+        """Cancel the call."""
+        if self._task is not None:
+            self._task.cancel()
 
 
-class Watching(Exchange):
+class WatchExchange(Exchange):
     """A Watch stream."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
@@ -94,7 +95,7 @@ class Watching(Exchange):
         self.close = self._stream.close  # type: ignore[method-assign]
 
 
-class KeepingAlive(Exchange):
+class KeepAliveExchange(Exchange):
     """A LeaseKeepAlive stream."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
@@ -105,7 +106,7 @@ class KeepingAlive(Exchange):
         self.close = self._stream.close  # type: ignore[method-assign]
 
 
-class Snapshotting(Exchange):
+class SnapshotExchange(Exchange):
     """A Snapshot stream."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
@@ -116,46 +117,46 @@ class Snapshotting(Exchange):
         self.close = self._stream.close  # type: ignore[method-assign]
 
 
-class Observing(Exchange):
-    """An Observe stream, which follows the leader of an election."""
+class ObserveExchange(Exchange):
+    """An Observe stream, which reports each change of an election's leader."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
         super().__init__(sink)
         self._context = context
         self._call = call
         self._message: Fields = {}
-        self._running: Running | None = None
+        self._task: Task | None = None
 
     def receive(self, message: Fields) -> None:
-        """Take the request."""
+        """Store the request until ``half_close``."""
         self._message = message
 
     def half_close(self) -> None:
-        """Start."""
-        observing = concurrency.observe(self._context, self._call, self._message, self._sink.send)
-        self._running = start(observing, lambda _, error: self._sink.end(error))
+        """Start observing, now that the request is complete."""
+        coroutine = concurrency.observe(self._context, self._call, self._message, self._sink.send)
+        self._task = start(coroutine, lambda _, error: self._sink.end(error))
 
     def close(self) -> None:
-        """Stop."""
-        if self._running is not None:
-            self._running.cancel()
+        """Stop observing."""
+        if self._task is not None:
+            self._task.cancel()
 
 
 STREAMS: dict[str, Callable[[Context, Call, Sink], Exchange]] = {
-    WATCH: Watching,
-    KEEP_ALIVE: KeepingAlive,
-    SNAPSHOT: Snapshotting,
-    OBSERVE: Observing,
+    WATCH: WatchExchange,
+    KEEP_ALIVE: KeepAliveExchange,
+    SNAPSHOT: SnapshotExchange,
+    OBSERVE: ObserveExchange,
 }
 
 
 def open_exchange(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
     """Begin a call. Raises LearnerRefuses, NoLeader, or an authentication error."""
-    opener = STREAMS.get(method.path)
-    if opener is None:
-        return Unary(context, call, method, sink)
+    exchange_type = STREAMS.get(method.path)
+    if exchange_type is None:
+        return UnaryExchange(context, call, method, sink)
     context.check_member(call, serves_learner=method.path == SNAPSHOT)
-    return opener(context, call, sink)
+    return exchange_type(context, call, sink)
 
 
 class LeaderMonitor:
@@ -164,8 +165,8 @@ class LeaderMonitor:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._sinks: dict[Sink, None] = {}
-        self._leaderless_count = 0
-        self._handle = 0
+        self._leaderless_count = 0  # consecutive checks that found no leader
+        self._handle = 0  # the timer of the next check, or 0
 
     def add(self, sink: Sink) -> None:
         """Monitor a stream."""

@@ -1,5 +1,7 @@
-"""Forwards requests that only another member can serve.
+"""Forwards API requests that only another member can serve. Promoting a learner needs this, since only the leader tracks its progress.
 
+Between members, a request is ``("ask", request ID, request)`` and its response is ``("told", request ID, error, value)``, where the error
+is None or (gRPC code, message).
 Upstream: etcd ``server/etcdserver/server.go`` (PromoteMember), which retries at the leader's peer URL until the request times out.
 """
 
@@ -13,7 +15,7 @@ from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
 from kubesim.etcd.unavailable import NotLeader, RequestTimeout
 
-RETRIES_PER_ELECTION = 10  # while there is no leader, retry so many times per election timeout
+RETRIES_PER_ELECTION = 10  # while there is no leader, retry this many times per election timeout
 
 
 class ForwardedError(EtcdError):
@@ -25,79 +27,79 @@ class ForwardedError(EtcdError):
         super().__init__()
 
 
-class Forward:
+class Forwarder:
     """Sends requests to the leader or to another member, and serves those that arrive from others."""
 
     def __init__(self, member: Member, service: Service) -> None:
         self._member = member
         self._service = service
-        self._number = 0
-        self._waiting: dict[int, Answer] = {}
+        self._last_request_id = 0
+        self._pending: dict[int, Answer] = {}
         member.on_message["ask"] = self._on_request
         member.on_message["told"] = self._on_response
 
-    async def ask(self, request: tuple[Any, ...]) -> Any:
-        """Return the leader's response. Raises its error, or RequestTimeout after 7 s."""
+    async def send_to_leader(self, request: tuple[Any, ...]) -> Any:
+        """Send a request to the leader and return the response. Raises the leader's error, or RequestTimeout."""
         member = self._member
         deadline_ns = member.clock.now_ns + member.settings.request_timeout_ns
         while member.clock.now_ns < deadline_ns:
             try:
-                return await self._ask_once(request, deadline_ns)
+                return await self._try_leader(request, deadline_ns)
             except NotLeader:
-                answer = Answer()
-                member.after(member.settings.election_ns // RETRIES_PER_ELECTION, answer.give)
-                await answer
+                future = Answer()
+                member.after(member.settings.election_ns // RETRIES_PER_ELECTION, future.give)
+                await future
         raise RequestTimeout
 
-    async def _ask_once(self, request: tuple[Any, ...], deadline_ns: int) -> Any:
+    async def _try_leader(self, request: tuple[Any, ...], deadline_ns: int) -> Any:
         member = self._member
         if member.is_leader:
-            answer = Answer()
-            self._service.submit(request, answer.give)
-            return await answer
+            future = Answer()
+            self._service.submit(request, future.give)
+            return await future
         host = member.members.host_of(member.node.raft.lead) if member.node.raft.lead != NONE else None
         if host is None:
             raise NotLeader
-        return await self._ask_host(host, request, deadline_ns)
+        return await self._call_host(host, request, deadline_ns)
 
     async def catch_up(self, member_id: int) -> None:
-        """Wait until a member has applied all that is committed now, for at most an election timeout."""
+        """Wait until another member has applied everything that is committed now, for at most an election timeout."""
         member = self._member
         host = member.members.host_of(member_id)
         if host is not None:
             with suppress(EtcdError):
-                await self._ask_host(host, ("catch_up",), member.clock.now_ns + member.settings.election_ns)
+                await self._call_host(host, ("catch_up",), member.clock.now_ns + member.settings.election_ns)
 
-    async def _ask_host(self, host: str, request: tuple[Any, ...], deadline_ns: int) -> Any:
+    async def _call_host(self, host: str, request: tuple[Any, ...], deadline_ns: int) -> Any:
         member = self._member
-        answer = Answer()
-        self._number += 1
-        number = self._number
-        self._waiting[number] = answer
-        timer = member.after(deadline_ns - member.clock.now_ns, lambda: answer.give(None, RequestTimeout()))
-        member.send(host, ("ask", number, request))
+        future = Answer()
+        self._last_request_id += 1
+        request_id = self._last_request_id
+        self._pending[request_id] = future
+        timer = member.after(deadline_ns - member.clock.now_ns, lambda: future.give(None, RequestTimeout()))
+        member.send(host, ("ask", request_id, request))
         try:
-            return await answer
+            return await future
         finally:
             member.cancel(timer)
-            self._waiting.pop(number, None)
+            self._pending.pop(request_id, None)
 
-    def _on_request(self, source: str, number: int, request: tuple[Any, ...]) -> None:
-        def done(answer: Any, error: Exception | None) -> None:
-            self._member.send(source, ("told", number, None if error is None else status_of(error), answer))
+    def _on_request(self, source: str, request_id: int, request: tuple[Any, ...]) -> None:
+        def done(response: Any, error: Exception | None) -> None:
+            self._member.send(source, ("told", request_id, None if error is None else status_of(error), response))
 
         if request[0] == "member_promote":
             self._service.submit(request, done)
         elif request[0] == "catch_up":
             self._member.reads.add(lambda error: done(None, error))
 
-    def _on_response(self, source: str, number: int, error: tuple[int, str] | None, value: Any = None) -> None:
-        answer = self._waiting.get(number)
-        if answer is None:
+    def _on_response(self, source: str, request_id: int, error: tuple[int, str] | None, value: Any = None) -> None:
+        future = self._pending.get(request_id)
+        if future is None:
             return
         if error is None:
-            answer.give(value)
+            future.give(value)
         elif error[1] == NotLeader.message:
-            answer.give(None, NotLeader())
+            future.give(None, NotLeader())
         else:
-            answer.give(None, ForwardedError(*error))
+            future.give(None, ForwardedError(*error))

@@ -1,4 +1,8 @@
-"""The KV service. Upstream: etcd ``server/etcdserver/api/v3rpc/key.go``, ``quota.go``, ``v3_server.go``."""
+"""The handlers of etcd's KV service. Each takes a request message as a dict (``Fields``) and returns the response message.
+
+Reads are executed on this member. Writes are validated here, proposed to Raft, and executed by ``replicated.py`` once they are committed.
+Upstream: etcd ``server/etcdserver/api/v3rpc/key.go``, ``quota.go``, ``v3_server.go``.
+"""
 
 from kubesim.etcd import kv
 from kubesim.etcd.alarms import NOSPACE, NoSpace
@@ -11,16 +15,16 @@ from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 
 
-def has_room(context: Context, kind: str, message: Fields) -> bool:
+def fits_quota(context: Context, kind: str, message: Fields) -> bool:
     """Whether a request fits into the quota."""
-    return context.state.backend.has_room(COSTS[kind](message))
+    return context.state.backend.fits_quota(COSTS[kind](message))
 
 
 async def refuse_for_space(context: Context, call: Call) -> None:
     """Raise NoSpace, after activating this member's NOSPACE alarm if it is not active yet."""
-    member = context.member.member_id
-    if (NOSPACE, member) not in context.state.alarms.raised:
-        await context.propose(call, "alarm", {"action": "ACTIVATE", "alarm": NOSPACE, "memberID": member}, as_user=False)
+    member_id = context.member.member_id
+    if (NOSPACE, member_id) not in context.state.alarms.active:
+        await context.propose(call, "alarm", {"action": "ACTIVATE", "alarm": NOSPACE, "memberID": member_id}, as_user=False)
     raise NoSpace
 
 
@@ -38,7 +42,7 @@ async def range_(context: Context, call: Call, message: Fields) -> Fields:
 
 async def put(context: Context, call: Call, message: Fields) -> Fields:
     """Write a key."""
-    if not has_room(context, "put", message):
+    if not fits_quota(context, "put", message):
         await refuse_for_space(context, call)
     request = records.put_record(message)
     kv.check_put(request)
@@ -53,41 +57,43 @@ async def delete_range(context: Context, call: Call, message: Fields) -> Fields:
 
 async def txn(context: Context, call: Call, message: Fields) -> Fields:
     """Execute a transaction; one that only reads does not go through the log."""
-    if not has_room(context, "txn", message):
+    if not fits_quota(context, "txn", message):
         await refuse_for_space(context, call)
     request = records.txn_record(message)
     check_txn(request, context.settings.operations_max)
-    if not _only_reads(request):
+    if not _is_read_only(request):
         return context.with_header(await context.propose(call, "txn", {**message, RECORD: request}))
     if not _is_serializable(message):
         await context.read_barrier()
     state = context.state
     caller = context.caller(call)
     rules.check_txn(state.auth, state.leases, caller, message)
-    answer = records.txn_message(execute_txn(state, request), message)
+    response = records.txn_message(execute_txn(state, request), message)
     if caller.revision and caller.revision != state.auth.revision:
         raise OldAuthRevision
-    return context.with_header(answer)
+    return context.with_header(response)
 
 
-def _only_reads(request: TxnRequest) -> bool:
-    return all(_reads(operation) for operation in request.success + request.failure)
+def _is_read_only(request: TxnRequest) -> bool:
+    return all(_is_read(operation) for operation in request.success + request.failure)
 
 
-def _reads(operation: Operation) -> bool:
-    return isinstance(operation, kv.RangeRequest) or (isinstance(operation, TxnRequest) and _only_reads(operation))
+def _is_read(operation: Operation) -> bool:
+    return isinstance(operation, kv.RangeRequest) or (isinstance(operation, TxnRequest) and _is_read_only(operation))
 
 
 def _is_serializable(message: Fields) -> bool:
+    """Whether every range request of a read-only transaction is serializable."""
     for branch in ("success", "failure"):
         for operation in message.get(branch, ()):
             nested = operation.get("request_txn")
-            if not (_is_serializable(nested) if nested is not None else operation["request_range"].get("serializable")):
+            is_serializable = _is_serializable(nested) if nested is not None else operation["request_range"].get("serializable")
+            if not is_serializable:
                 return False
     return True
 
 
 async def compact(context: Context, call: Call, message: Fields) -> Fields:
-    """Compact the store. That is finished before the response, with or without ``physical``."""
+    """Compact the store. The compaction always finishes before the response is sent, as if ``physical`` were set."""
     context.require_admin(call)
     return context.with_header(await context.propose(call, "compaction", message))

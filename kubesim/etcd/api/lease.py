@@ -1,7 +1,10 @@
-"""The Lease service. Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``, ``v3_server.go``."""
+"""The handlers of etcd's Lease service. Each takes a request message as a dict (``Fields``) and returns the response message.
+
+Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``, ``v3_server.go``.
+"""
 
 from kubesim.etcd.api.context import Call, Context
-from kubesim.etcd.api.kv import has_room, refuse_for_space
+from kubesim.etcd.api.kv import fits_quota, refuse_for_space
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
 from kubesim.etcd.auth.store import READ, WRITE
@@ -10,7 +13,7 @@ from kubesim.etcd.wire.codec import Fields
 
 async def grant(context: Context, call: Call, message: Fields) -> Fields:
     """Grant a lease. For an ID of 0 the server chooses one."""
-    if not has_room(context, "lease_grant", message):
+    if not fits_quota(context, "lease_grant", message):
         await refuse_for_space(context, call)
     context.require_user(call)
     if not message.get("ID"):
@@ -30,33 +33,33 @@ async def time_to_live(context: Context, call: Call, message: Fields) -> Fields:
     lease = message.get("ID", 0)
     wants_keys = message.get("keys", False)
     auth = context.state.auth
-    revision = auth.revision
+    auth_revision = auth.revision
     if wants_keys:
         rules.check_lease_keys(auth, context.state.leases, context.caller(call), READ, lease)
-    seconds, granted, keys = await context.ask(("time_to_live", lease))
-    if wants_keys and context.state.auth.revision != revision:
+    seconds, granted, keys = await context.call_service(("time_to_live", lease))
+    if wants_keys and context.state.auth.revision != auth_revision:
         raise OldAuthRevision
-    answer: Fields = {"header": {}, "ID": lease, "TTL": seconds, "grantedTTL": granted}
+    response: Fields = {"header": {}, "ID": lease, "TTL": seconds, "grantedTTL": granted}
     if wants_keys:
-        answer["keys"] = keys
-    return context.with_header(answer)
+        response["keys"] = keys
+    return context.with_header(response)
 
 
 async def leases(context: Context, call: Call, message: Fields) -> Fields:
     """List all leases, in the order of their deadlines."""
     context.require_user(call)
     state = context.state
-    listed = state.leases.listed()
+    lease_ids = state.leases.listed()
     caller = context.caller(call)
-    for lease in listed:
+    for lease in lease_ids:
         rules.check_lease_keys(state.auth, state.leases, caller, READ, lease)
-    return context.with_header({"leases": [{"ID": lease} for lease in listed]})
+    return context.with_header({"leases": [{"ID": lease} for lease in lease_ids]})
 
 
 async def keep_alive(context: Context, call: Call, message: Fields) -> Fields:
-    """Renew a lease; the user must be allowed to write all its keys. A TTL of 0 in the response means that it does not exist."""
+    """Renew a lease. The user must be allowed to write all its keys. The response has a TTL of 0 if the lease does not exist."""
     context.require_user(call)
     lease, state = message.get("ID", 0), context.state
     rules.check_lease_keys(state.auth, state.leases, context.caller(call), WRITE, lease)
     header = context.with_header({})["header"]
-    return {"header": header, "ID": lease, "TTL": await context.ask(("keep_alive", lease))}
+    return {"header": header, "ID": lease, "TTL": await context.call_service(("keep_alive", lease))}

@@ -1,9 +1,12 @@
-"""The Maintenance service; Snapshot is in ``snapshot_stream``. Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``."""
+"""The handlers of etcd's Maintenance service, except for Snapshot, which is in ``snapshot_stream.py``.
+
+Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``.
+"""
 
 import re
 
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Call, Context
-from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.errors import FAILED_PRECONDITION, EtcdError
 from kubesim.etcd.raft import NONE
 from kubesim.etcd.wire.codec import Fields
 
@@ -26,7 +29,7 @@ class BadDowngradeVersion(EtcdError):
 class DowngradeUnsupported(EtcdError):
     """kubesim has no older data format to downgrade to."""
 
-    code = 9
+    code = FAILED_PRECONDITION
     message = "kubesim: a downgrade is not supported: there is no older format of the data"
 
 
@@ -45,7 +48,7 @@ async def status(context: Context, call: Call, message: Fields) -> Fields:
     member, state = context.member, context.state
     raft = member.node.raft
     errors = ["etcdserver: no leader"] if raft.lead == NONE else []
-    errors += [f"memberID:{number} alarm:{kind} " for kind, number in state.alarms.listed()]
+    errors += [f"memberID:{member_id} alarm:{kind} " for kind, member_id in state.alarms.listed()]
     return {
         "header": context.with_header({})["header"],
         "version": VERSION,
@@ -87,12 +90,12 @@ async def hash_kv(context: Context, call: Call, message: Fields) -> Fields:
 async def move_leader(context: Context, call: Call, message: Fields) -> Fields:
     """Transfer the leadership."""
     context.require_admin(call)
-    await context.ask(("move_leader", message.get("targetID", 0)))
+    await context.call_service(("move_leader", message.get("targetID", 0)))
     return {}
 
 
 async def downgrade(context: Context, call: Call, message: Fields) -> Fields:
-    """Validate a downgrade, refuse to enable one, or cancel one, which does nothing."""
+    """Handle a downgrade request. VALIDATE checks the target version, ENABLE is always refused, and CANCEL does nothing."""
     context.require_admin(call)
     action = message.get("action", "VALIDATE")
     if action != "CANCEL":

@@ -1,4 +1,4 @@
-"""The API's methods, by their gRPC and gateway paths."""
+"""Maps the gRPC and JSON gateway paths of etcd's API to method descriptions, and dispatches unary calls to their handlers."""
 
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -32,23 +32,23 @@ UNARY: dict[str, Unary] = {
     "/etcdserverpb.Maintenance/HashKV": maintenance.hash_kv,
     "/etcdserverpb.Maintenance/MoveLeader": maintenance.move_leader,
     "/etcdserverpb.Maintenance/Downgrade": maintenance.downgrade,
-    "/etcdserverpb.Auth/AuthEnable": auth.proposed("auth_enable"),
-    "/etcdserverpb.Auth/AuthDisable": auth.proposed("auth_disable"),
-    "/etcdserverpb.Auth/AuthStatus": auth.proposed("auth_status"),
+    "/etcdserverpb.Auth/AuthEnable": auth.proposing_handler("auth_enable"),
+    "/etcdserverpb.Auth/AuthDisable": auth.proposing_handler("auth_disable"),
+    "/etcdserverpb.Auth/AuthStatus": auth.proposing_handler("auth_status"),
     "/etcdserverpb.Auth/Authenticate": auth.authenticate,
     "/etcdserverpb.Auth/UserAdd": auth.user_add,
-    "/etcdserverpb.Auth/UserGet": auth.proposed("auth_user_get"),
-    "/etcdserverpb.Auth/UserList": auth.proposed("auth_user_list"),
-    "/etcdserverpb.Auth/UserDelete": auth.proposed("auth_user_delete"),
+    "/etcdserverpb.Auth/UserGet": auth.proposing_handler("auth_user_get"),
+    "/etcdserverpb.Auth/UserList": auth.proposing_handler("auth_user_list"),
+    "/etcdserverpb.Auth/UserDelete": auth.proposing_handler("auth_user_delete"),
     "/etcdserverpb.Auth/UserChangePassword": auth.user_change_password,
-    "/etcdserverpb.Auth/UserGrantRole": auth.proposed("auth_user_grant_role"),
-    "/etcdserverpb.Auth/UserRevokeRole": auth.proposed("auth_user_revoke_role"),
-    "/etcdserverpb.Auth/RoleAdd": auth.proposed("auth_role_add"),
-    "/etcdserverpb.Auth/RoleGet": auth.proposed("auth_role_get"),
-    "/etcdserverpb.Auth/RoleList": auth.proposed("auth_role_list"),
-    "/etcdserverpb.Auth/RoleDelete": auth.proposed("auth_role_delete"),
-    "/etcdserverpb.Auth/RoleGrantPermission": auth.proposed("auth_role_grant_permission"),
-    "/etcdserverpb.Auth/RoleRevokePermission": auth.proposed("auth_role_revoke_permission"),
+    "/etcdserverpb.Auth/UserGrantRole": auth.proposing_handler("auth_user_grant_role"),
+    "/etcdserverpb.Auth/UserRevokeRole": auth.proposing_handler("auth_user_revoke_role"),
+    "/etcdserverpb.Auth/RoleAdd": auth.proposing_handler("auth_role_add"),
+    "/etcdserverpb.Auth/RoleGet": auth.proposing_handler("auth_role_get"),
+    "/etcdserverpb.Auth/RoleList": auth.proposing_handler("auth_role_list"),
+    "/etcdserverpb.Auth/RoleDelete": auth.proposing_handler("auth_role_delete"),
+    "/etcdserverpb.Auth/RoleGrantPermission": auth.proposing_handler("auth_role_grant_permission"),
+    "/etcdserverpb.Auth/RoleRevokePermission": auth.proposing_handler("auth_role_revoke_permission"),
     "/v3lockpb.Lock/Lock": concurrency.lock,
     "/v3lockpb.Lock/Unlock": concurrency.unlock,
     "/v3electionpb.Election/Campaign": concurrency.campaign,
@@ -56,6 +56,7 @@ UNARY: dict[str, Unary] = {
     "/v3electionpb.Election/Leader": concurrency.leader,
     "/v3electionpb.Election/Resign": concurrency.resign,
 }
+# The streaming methods, which ``exchange.py`` handles.
 WATCH = "/etcdserverpb.Watch/Watch"
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"

@@ -1,6 +1,7 @@
-"""A Snapshot stream: the member's state in the format of ``snapshot_file``, in chunks, and then its SHA-256.
+"""The server's side of a Snapshot stream, which sends the member's state in chunks and then its SHA-256.
 
-Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``. Differs: etcd sends its bbolt database.
+The format is that of ``snapshot_file.py``. Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``. Differs: etcd sends its bbolt
+database.
 """
 
 from collections.abc import Callable
@@ -11,7 +12,7 @@ from kubesim.etcd.member import SnapshotData
 from kubesim.etcd.snapshot_file import blob_of
 from kubesim.etcd.wire.codec import Fields
 
-PART_BYTES = 32 << 10
+CHUNK_BYTES = 32 << 10
 
 
 class SnapshotStream:
@@ -32,20 +33,20 @@ class SnapshotStream:
         member = context.member
         self._version = context.storage_version
         self._blob = blob_of(pack(SnapshotData(member.state.dump(), member.members.dump())))
-        self._sent = 0
+        self._sent_bytes = 0
         self._is_over = False
 
     def resume(self) -> None:
         """Send chunks until the send buffer is full."""
         while not self._is_over and not self._is_full():
-            if self._sent == len(self._blob):
+            if self._sent_bytes == len(self._blob):
                 self._is_over = True
                 self._send({"blob": sha256(self._blob).digest(), "version": self._version})
                 self._end(None)
                 return
-            part = self._blob[self._sent : self._sent + PART_BYTES]
-            self._sent += len(part)
-            self._send({"remaining_bytes": len(self._blob) - self._sent, "blob": part, "version": self._version})
+            chunk = self._blob[self._sent_bytes : self._sent_bytes + CHUNK_BYTES]
+            self._sent_bytes += len(chunk)
+            self._send({"remaining_bytes": len(self._blob) - self._sent_bytes, "blob": chunk, "version": self._version})
 
     def close(self) -> None:
         """Stop sending."""

@@ -1,10 +1,10 @@
-"""A Watch stream of the gRPC API, with etcd's order and grouping of responses.
+"""The server's side of a Watch stream of the gRPC API. It orders and groups responses as etcd does.
 
-A synced watch gets one response per revision; one that catches up gets batches of at most 1,000 revisions. While the client's send buffer
-is full, nothing is read from the store for it: its watches fall behind and catch up later, and no event is lost.
+A synced watch gets one response per revision. A watch that is catching up gets batches of at most 1,000 revisions. While the send buffer is
+full, no changes are read from the store, so the stream's watches fall behind and catch up later without losing events.
 
-Upstream: etcd ``server/etcdserver/api/v3rpc/watch.go``, ``server/storage/mvcc/watchable_store.go``. Differs: a watch catches up at once and
-not every 100 ms.
+Upstream: etcd ``server/etcdserver/api/v3rpc/watch.go``, ``server/storage/mvcc/watchable_store.go``. Differs: a watch catches up at once,
+rather than every 100 ms.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,34 +22,44 @@ from kubesim.etcd.wire.schema import MESSAGES
 from kubesim.etcd.wire.varint import varint
 
 REVISIONS_PER_BATCH_MAX = 1000
-REFUSED_ID = -1
-JITTER_PART = 10  # of the interval of progress notifications
+NO_WATCH_ID = -1  # the watch ID of a refusal, and of a progress notification for the whole stream
+JITTER_DIVISOR = 10  # the interval of progress notifications is lengthened by a random amount of up to a tenth
 RESPONSE, EVENT = MESSAGES["WatchResponse"], MESSAGES["Event"]
-GO_CODES = {3: "InvalidArgument", 7: "PermissionDenied", 16: "Unauthenticated"}  # etcd prints these errors as Go does
+GO_CODES = {3: "InvalidArgument", 7: "PermissionDenied", 16: "Unauthenticated"}  # Go's names of gRPC codes, for cancel reasons
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 
 
 class Watch:
-    """One watch of a stream. Its ``watcher`` is None once it is compacted, until the client cancels it."""
+    """One watch of a stream. If its revision is compacted, it stays registered with ``watcher`` None until the client cancels it."""
 
-    __slots__ = ("fragments", "history", "is_behind", "number", "request", "start_revision", "wants_previous", "wants_progress", "watcher")
+    __slots__ = (
+        "backlog",
+        "is_behind",
+        "request",
+        "start_revision",
+        "wants_fragments",
+        "wants_previous",
+        "wants_progress",
+        "watch_id",
+        "watcher",
+    )
 
-    def __init__(self, number: int, request: Fields, watcher: Watcher | None) -> None:
-        self.number = number
+    def __init__(self, watch_id: int, request: Fields, watcher: Watcher | None) -> None:
+        self.watch_id = watch_id
         self.request = request
         self.watcher = watcher
         self.start_revision = request.get("start_revision", 0)
-        self.history: Iterator[list[Change]] | None = None  # batches that are to be sent before anything else
+        self.backlog: Iterator[list[Change]] | None = None  # batches that are to be sent before anything else
         self.is_behind = False  # it is catching up, so its events are sent in batches
         self.wants_previous = request.get("prev_kv", False)
-        self.fragments = request.get("fragment", False)
-        # None: not requested. False: it has had events since the last tick.
+        self.wants_fragments = request.get("fragment", False)
+        # None if the client did not request progress notifications. False if events were sent in the current progress interval.
         self.wants_progress: bool | None = True if request.get("progress_notify") else None
 
 
 class WatchStream:
-    """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when it has room again."""
+    """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when its buffer drains."""
 
     def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], is_full: Callable[[], bool] = bool) -> None:
         self._context = context
@@ -57,30 +67,30 @@ class WatchStream:
         self._send = send
         self._is_full = is_full
         self._watches: dict[int, Watch] = {}
-        self._next_number = 0
+        self._next_watch_id = 0
         self._is_open = True
-        self._waiting: dict[int, None] = {}  # watches with events that did not fit into the send buffer
-        self._ticker = 0
-        context.on_state.append(self._move)
+        self._blocked_ids: dict[int, None] = {}  # watches with events that did not fit into the send buffer
+        self._progress_timer = 0
+        context.on_state.append(self._move_to_new_store)
 
     # -- requests
 
     def receive(self, message: Fields) -> None:
-        """Take a request. An empty one is ignored, as in etcd."""
+        """Handle a WatchRequest. An empty request is ignored, as in etcd."""
         if "create_request" in message:
             self._create(message["create_request"])
         elif "cancel_request" in message:
             self._cancel(message["cancel_request"].get("watch_id", 0))
         elif "progress_request" in message:
-            self._send_progress(REFUSED_ID, list(self._watches.values()))
+            self._send_progress(NO_WATCH_ID, list(self._watches.values()))
 
     def close(self) -> None:
         """End all watches."""
         if not self._is_open:
             return
         self._is_open = False
-        self._context.on_state.remove(self._move)
-        self._context.member.cancel(self._ticker)
+        self._context.on_state.remove(self._move_to_new_store)
+        self._context.member.cancel(self._progress_timer)
         for watch in self._watches.values():
             if watch.watcher is not None:
                 watch.watcher.cancel()
@@ -101,41 +111,42 @@ class WatchStream:
             self._refuse(f"rpc error: code = {GO_CODES[code]} desc = {text}")
             return
         try:
-            number = self._number_of(request)
-            watch = self._start(number, request)
+            watch_id = self._choose_watch_id(request)
+            watch = self._start(watch_id, request)
         except EtcdError as error:
             self._refuse(status_of(error)[1])
             return
         except KeyError:
             self._refuse(DUPLICATE_ID)
             return
-        self._watches[number] = watch
-        self._send({"header": self._header(), "watch_id": number, "created": True})
-        if watch.wants_progress and not self._ticker:
-            self._begin_ticks()
+        self._watches[watch_id] = watch
+        self._send({"header": self._header(), "watch_id": watch_id, "created": True})
+        if watch.wants_progress and not self._progress_timer:
+            self._start_progress_timer()
         if watch.watcher is None:
             self._end_compacted(watch)
         elif watch.is_behind:
             self._deliver(watch)
 
-    def _number_of(self, request: Fields) -> int:
-        """Return the new watch's ID. Raises WatchRangeEmpty, and otherwise KeyError for an ID that is in use."""
+    def _choose_watch_id(self, request: Fields) -> int:
+        """Return the ID for a new watch. Raises WatchRangeEmpty for an empty range, or KeyError if the requested ID is in use."""
         range_end = request.get("range_end")
         if range_end and range_end != b"\0" and request["key"] >= range_end:
             raise WatchRangeEmpty
-        number = request.get("watch_id", 0)
-        if number:
-            if number in self._watches:
-                raise KeyError(number)
-            return number
-        while self._next_number in self._watches:
-            self._next_number += 1
-        self._next_number += 1
-        return self._next_number - 1
+        watch_id = request.get("watch_id", 0)
+        if watch_id:
+            if watch_id in self._watches:
+                raise KeyError(watch_id)
+            return watch_id
+        while self._next_watch_id in self._watches:
+            self._next_watch_id += 1
+        self._next_watch_id += 1
+        return self._next_watch_id - 1
 
-    def _start(self, number: int, request: Fields) -> Watch:
+    def _start(self, watch_id: int, request: Fields) -> Watch:
+        """Create a watch on the store. Its ``watcher`` is None if the start revision is compacted."""
         filters = request.get("filters", ())
-        watch = Watch(number, request, None)
+        watch = Watch(watch_id, request, None)
         try:
             watch.watcher = self._context.hub.watch(
                 request["key"],
@@ -151,18 +162,18 @@ class WatchStream:
         return watch
 
     def _refuse(self, reason: str) -> None:
-        message = {"header": self._header(), "watch_id": REFUSED_ID, "created": True, "canceled": True, "cancel_reason": reason}
+        message = {"header": self._header(), "watch_id": NO_WATCH_ID, "created": True, "canceled": True, "cancel_reason": reason}
         self._send(message)
 
-    def _cancel(self, number: int) -> None:
-        watch = self._watches.pop(number, None)
+    def _cancel(self, watch_id: int) -> None:
+        watch = self._watches.pop(watch_id, None)
         if watch is None:
             return
         if watch.watcher is not None:
             self._flush(watch)
             watch.watcher.cancel()
-        self._waiting.pop(number, None)
-        self._send({"header": self._header(), "watch_id": number, "canceled": True})
+        self._blocked_ids.pop(watch_id, None)
+        self._send({"header": self._header(), "watch_id": watch_id, "canceled": True})
 
     def _header(self) -> Fields:
         return self._context.with_header({})["header"]
@@ -175,10 +186,10 @@ class WatchStream:
             self._deliver(watch)
 
     def resume(self) -> None:
-        """Continue sending, now that the buffer has room."""
-        waiting, self._waiting = self._waiting, {}
-        for number in waiting:
-            watch = self._watches.get(number)
+        """Continue sending, now that the send buffer has drained."""
+        blocked_ids, self._blocked_ids = self._blocked_ids, {}
+        for watch_id in blocked_ids:
+            watch = self._watches.get(watch_id)
             if watch is not None:
                 self._deliver(watch)
 
@@ -187,15 +198,15 @@ class WatchStream:
         watcher = watch.watcher
         while self._is_open and watcher is not None and not watcher.is_over:
             if self._is_full():
-                self._waiting[watch.number] = None
+                self._blocked_ids[watch.watch_id] = None
                 watch.is_behind = True
                 return
-            if watch.history is not None:
-                changes = next(watch.history, None)
+            if watch.backlog is not None:
+                changes = next(watch.backlog, None)
                 if changes is not None:
                     self._send_events(watch, changes, self._context.state.store.revision)
                     continue
-                watch.history = None
+                watch.backlog = None
             try:
                 changes = watcher.take()
             except Compacted:
@@ -203,7 +214,7 @@ class WatchStream:
                 return
             if watch.is_behind:
                 watch.is_behind = False
-                watch.history = batches(changes)
+                watch.backlog = split_into_batches(changes)
             else:
                 for revision, group in groupby(changes, key=lambda change: change.revision):
                     self._send_events(watch, list(group), revision)
@@ -214,10 +225,10 @@ class WatchStream:
         if watch.wants_progress is not None:
             watch.wants_progress = False
         events = [event_of(change, watch.wants_previous) for change in changes]
-        message: Fields = {"header": {**self._context.identity(), "revision": revision}, "watch_id": watch.number, "events": events}
-        if watch.fragments:
-            for part in fragments(message, self._context.settings.message_bytes_max):
-                self._send(part)
+        message: Fields = {"header": {**self._context.base_header(), "revision": revision}, "watch_id": watch.watch_id, "events": events}
+        if watch.wants_fragments:
+            for fragment in split_into_fragments(message, self._context.settings.message_bytes_max):
+                self._send(fragment)
         else:
             self._send(message)
 
@@ -225,16 +236,16 @@ class WatchStream:
         """Report that the watch's revision is compacted. Its ID stays in use until the client cancels it."""
         watch.watcher = None
         revision = self._context.state.store.compact_revision
-        self._send({"header": self._context.identity(), "watch_id": watch.number, "canceled": True, "compact_revision": revision})
+        self._send({"header": self._context.base_header(), "watch_id": watch.watch_id, "canceled": True, "compact_revision": revision})
 
-    def _move(self) -> None:
+    def _move_to_new_store(self) -> None:
         """Move the watches to the member's new store, after a snapshot. Each continues from its next revision."""
         for watch in list(self._watches.values()):
             if watch.watcher is None:
                 continue
             start = watch.watcher.revision + 1
             watch.watcher.cancel()
-            moved = self._start(watch.number, {**watch.request, "start_revision": start})
+            moved = self._start(watch.watch_id, {**watch.request, "start_revision": start})
             watch.watcher, watch.is_behind = moved.watcher, moved.is_behind
             if moved.watcher is None:
                 self._end_compacted(watch)
@@ -243,30 +254,30 @@ class WatchStream:
 
     # -- progress
 
-    def _send_progress(self, number: int, watches: list[Watch]) -> bool:
+    def _send_progress(self, watch_id: int, watches: list[Watch]) -> bool:
         """Send a progress notification if all these watches are synced and none starts in the future. Return whether it was sent."""
         revision = self._context.state.store.revision
         for watch in watches:
             if watch.watcher is None or watch.start_revision > revision:
                 return False
             self._deliver(watch)
-            if watch.watcher is None or watch.is_behind or watch.history is not None or watch.watcher.is_behind:
+            if watch.watcher is None or watch.is_behind or watch.backlog is not None or watch.watcher.is_behind:
                 return False
         if not watches:
             return False
-        self._send({"header": {**self._context.identity(), "revision": revision}, "watch_id": number})
+        self._send({"header": {**self._context.base_header(), "revision": revision}, "watch_id": watch_id})
         return True
 
-    def _begin_ticks(self) -> None:
+    def _start_progress_timer(self) -> None:
         interval_ns = self._context.settings.progress_ns
-        interval_ns += self._context.random.below(max(interval_ns // JITTER_PART, 1))
-        self._ticker = self._context.member.after_standing(interval_ns, self._tick, interval_ns)
+        interval_ns += self._context.random.below(max(interval_ns // JITTER_DIVISOR, 1))
+        self._progress_timer = self._context.member.after_standing(interval_ns, self._on_progress_timer, interval_ns)
 
-    def _tick(self, interval_ns: int) -> None:
-        self._ticker = self._context.member.after_standing(interval_ns, self._tick, interval_ns)
+    def _on_progress_timer(self, interval_ns: int) -> None:
+        self._progress_timer = self._context.member.after_standing(interval_ns, self._on_progress_timer, interval_ns)
         for watch in list(self._watches.values()):
             if watch.wants_progress and not self._is_full():
-                self._send_progress(watch.number, [watch])
+                self._send_progress(watch.watch_id, [watch])
             if watch.wants_progress is not None:
                 watch.wants_progress = True
 
@@ -274,24 +285,24 @@ class WatchStream:
 # -- messages
 
 
-def batches(changes: list[Change]) -> Iterator[list[Change]]:
+def split_into_batches(changes: list[Change]) -> Iterator[list[Change]]:
     """Yield the changes in batches of at most 1,000 revisions."""
     batch: list[Change] = []
-    revisions = last = 0
+    revision_count = last_revision = 0
     for change in changes:
-        if change.revision != last:
-            last = change.revision
-            revisions += 1
-            if revisions > REVISIONS_PER_BATCH_MAX:
+        if change.revision != last_revision:
+            last_revision = change.revision
+            revision_count += 1
+            if revision_count > REVISIONS_PER_BATCH_MAX:
                 yield batch
-                batch, revisions = [], 1
+                batch, revision_count = [], 1
         batch.append(change)
     if batch:
         yield batch
 
 
 def event_of(change: Change, wants_previous: bool) -> Fields:
-    """Return a change as an Event. It has no ``prev_kv`` for a creation, or if that is compacted."""
+    """Return a change as an Event message. It has no ``prev_kv`` if the key is new, or if its previous value is compacted."""
     event: dict[str, Any] = {"type": "DELETE", "kv": change} if change.is_delete else {"kv": change}
     if wants_previous and (change.is_delete or change.create_revision != change.mod_revision):
         previous = change.previous
@@ -302,24 +313,27 @@ def event_of(change: Change, wants_previous: bool) -> Fields:
     return event
 
 
-def fragments(message: Fields, bytes_max: int) -> Iterator[Fields]:
-    """Split a response between events into parts below ``bytes_max``, each with at least one event. All but the last have ``fragment``."""
+def split_into_fragments(message: Fields, bytes_max: int) -> Iterator[Fields]:
+    """Split a response between events into fragments below ``bytes_max``.
+
+    Each fragment has at least one event, and all but the last have the ``fragment`` field set.
+    """
     events = message["events"]
     sizes = [len(encode(EVENT, event)) for event in events]
-    sizes = [1 + len(varint(size)) + size for size in sizes]
-    base = len(encode(RESPONSE, {**message, "events": ()}))
-    if base + sum(sizes) < bytes_max or len(events) < 2:
+    sizes = [1 + len(varint(size)) + size for size in sizes]  # with the tag and the length prefix
+    base_size = len(encode(RESPONSE, {**message, "events": ()}))
+    if base_size + sum(sizes) < bytes_max or len(events) < 2:
         yield message
         return
-    base += 2  # the mark of a fragment
+    base_size += 2  # the encoded ``fragment`` field
     start = 0
     while start < len(events):
-        stop, size = start + 1, base + sizes[start]
+        stop, size = start + 1, base_size + sizes[start]
         while stop < len(events) and size + sizes[stop] < bytes_max:
             size += sizes[stop]
             stop += 1
-        part = {**message, "events": events[start:stop]}
+        fragment = {**message, "events": events[start:stop]}
         if stop < len(events):
-            part["fragment"] = True
-        yield part
+            fragment["fragment"] = True
+        yield fragment
         start = stop

@@ -1,5 +1,5 @@
 """etcd's authentication and role-based access control.
 
-``store`` has the replicated users and roles, ``rules`` the permissions that each request needs, and ``intervals`` the key ranges that roles
-grant. ``passwords`` and ``tokens`` are for logins.
+``store`` holds the replicated users and roles. ``rules`` defines the permissions that each request needs, and ``intervals`` matches the key
+ranges that roles grant. ``passwords`` and ``tokens`` implement logins.
 """

@@ -1,6 +1,6 @@
 """Unions of key ranges, to decide whether the ranges granted to a user cover a requested one.
 
-A range is (start, stop), and a stop of None is no end. Adjacent and overlapping ranges are merged. A query is O(log n).
+A range is (start, stop), and a stop of None means that it has no end. Adjacent and overlapping ranges are merged. A query is O(log n).
 Upstream: etcd ``pkg/adt/interval_tree.go`` (Contains), ``server/auth/range_perm_cache.go``.
 """
 
@@ -21,7 +21,7 @@ def interval_of(key: bytes, range_end: bytes | None) -> Interval:
     return key, None if range_end == b"\0" else range_end
 
 
-class Union:
+class RangeUnion:
     """The union of some ranges.
 
     >>> Union([(b"a", b"b"), (b"b", b"c")]).covers((b"a", b"c"))
@@ -36,9 +36,9 @@ class Union:
         for start, stop in sorted(intervals, key=lambda interval: interval[0]):
             if stop is not None and stop <= start:
                 continue
-            last = self.stops[-1] if self.stops else b""
-            if self.starts and (last is None or start <= last):
-                if last is not None and (stop is None or stop > last):
+            last_stop = self.stops[-1] if self.stops else b""
+            if self.starts and (last_stop is None or start <= last_stop):
+                if last_stop is not None and (stop is None or stop > last_stop):
                     self.stops[-1] = stop
             else:
                 self.starts.append(start)
@@ -50,5 +50,5 @@ class Union:
         position = bisect_right(self.starts, start) - 1
         if position < 0:
             return False
-        last = self.stops[position]
-        return last is None or (start < last and stop is not None and stop <= last)
+        union_stop = self.stops[position]
+        return union_stop is None or (start < union_stop and stop is not None and stop <= union_stop)

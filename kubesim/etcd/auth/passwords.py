@@ -1,6 +1,6 @@
 """Password hashing. etcd uses bcrypt; this uses PBKDF2, which is in Python's standard library.
 
-The cost is an exponent of two, as bcrypt's, so that ``--bcrypt-cost`` means about the same.
+As with bcrypt, the work doubles with each unit of cost, so that ``--bcrypt-cost`` has about the same effect as in etcd.
 """
 
 from hashlib import pbkdf2_hmac
@@ -11,13 +11,13 @@ from kubesim.etcd.auth.errors import PasswordTooLong
 
 COST = 10
 COST_MIN, COST_MAX = 4, 31
-ROUNDS_PER_UNIT = 100
+ROUNDS_PER_UNIT = 100  # PBKDF2 runs this many rounds times 2 ** cost
 SALT_BYTES = 16
 PASSWORD_BYTES_MAX = 72
 
 
 class Random(Protocol):
-    """Where salts come from."""
+    """The source of random bits for salts."""
 
     def u64(self) -> int:
         """Return 64 random bits."""
@@ -32,22 +32,22 @@ class Passwords:
 
     def hash_of(self, password: str) -> str:
         """Return what to store for a password: rounds, salt and hash. Raises PasswordTooLong."""
-        if len(_bytes(password)) > PASSWORD_BYTES_MAX:
+        if len(_encode(password)) > PASSWORD_BYTES_MAX:
             raise PasswordTooLong
         salt = b"".join(self._random.u64().to_bytes(8, "big") for _ in range(SALT_BYTES // 8))
-        return f"{self._rounds}${salt.hex()}${_stretch(password, salt, self._rounds).hex()}"
+        return f"{self._rounds}${salt.hex()}${_derive_key(password, salt, self._rounds).hex()}"
 
 
 def matches(password: str, stored: str) -> bool:
     """Whether a password matches a stored hash."""
     rounds, _, rest = stored.partition("$")
     salt, _, expected = rest.partition("$")
-    return bool(expected) and compare_digest(_stretch(password, bytes.fromhex(salt), int(rounds)).hex(), expected)
+    return bool(expected) and compare_digest(_derive_key(password, bytes.fromhex(salt), int(rounds)).hex(), expected)
 
 
-def _stretch(password: str, salt: bytes, rounds: int) -> bytes:
-    return pbkdf2_hmac("sha256", _bytes(password), salt, rounds)
+def _derive_key(password: str, salt: bytes, rounds: int) -> bytes:
+    return pbkdf2_hmac("sha256", _encode(password), salt, rounds)
 
 
-def _bytes(password: str) -> bytes:
+def _encode(password: str) -> bytes:
     return password.encode("utf-8", "surrogateescape")

@@ -1,4 +1,6 @@
-"""The permissions that each request needs. Writes are checked when they are applied, so that all members decide alike.
+"""Checks that the caller of an etcd request has the permissions that it needs. Each function raises an EtcdError if not.
+
+Writes are checked when they are applied, so that all members reach the same decision.
 
 Upstream: etcd ``server/etcdserver/apply/apply_auth.go``, ``server/etcdserver/txn``.
 """
@@ -72,7 +74,7 @@ def check_txn(auth: AuthStore, leases: Leases, caller: Caller, message: Fields) 
 
 
 def check_lease_keys(auth: AuthStore, leases: Leases, caller: Caller, kind: str, lease: int) -> None:
-    """Check all keys of a lease; an unknown lease has none. O(keys), but nothing for root or without authentication."""
+    """Check READ or WRITE access (``kind``) to all keys of a lease. O(keys), but O(1) for root or without authentication."""
     if not auth.enabled or lease not in leases:
         return
     try:
@@ -83,13 +85,13 @@ def check_lease_keys(auth: AuthStore, leases: Leases, caller: Caller, kind: str,
 
 
 def check_user_get(auth: AuthStore, caller: Caller, message: Fields) -> None:
-    """A user may get itself; any other needs the root role."""
+    """Allow users to get their own record. Getting another user requires the root role."""
     if not caller.name or message.get("name", "") != caller.name:
         auth.check_admin(caller)
 
 
 def check_role_get(auth: AuthStore, caller: Caller, message: Fields) -> None:
-    """A user may get its own roles; any other needs the root role."""
+    """Allow users to get the roles that they have. Getting another role requires the root role."""
     user = auth.users.get(caller.name)
     if user is None or message.get("role", "") not in user.roles:
         auth.check_admin(caller)

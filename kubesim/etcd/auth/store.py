@@ -1,6 +1,6 @@
-"""Users, roles and permissions, as part of the replicated state. Passwords arrive hashed.
+"""etcd's users, roles and permissions, which are part of the replicated state. Passwords are hashed before they reach this store.
 
-Every change raises the auth ``revision``, which starts at 1. A request that was authenticated at an older revision is refused.
+Every change of a user or role increments the auth ``revision``, which starts at 1. Requests authenticated at an older one are refused.
 Upstream: etcd ``server/auth/store.go``.
 """
 
@@ -26,7 +26,7 @@ from kubesim.etcd.auth.errors import (
     UserExists,
     UserNotFound,
 )
-from kubesim.etcd.auth.intervals import Union, interval_of
+from kubesim.etcd.auth.intervals import RangeUnion, interval_of
 
 ROOT = "root"
 READ, WRITE, READWRITE = "READ", "WRITE", "READWRITE"
@@ -75,10 +75,10 @@ class AuthStore:
         self.revision = 1
         self.users: dict[str, User] = {}
         self.roles: dict[str, list[Permission]] = {}
-        self.logouts: list[str] = []  # users whose tokens the caller must invalidate; "" for all
-        self._ranges: dict[str, tuple[Union, Union]] = {}  # user -> what it may read and write
+        self.logouts: list[str] = []  # users whose tokens ``replicated.apply`` is yet to invalidate; "" stands for all users
+        self._ranges: dict[str, tuple[RangeUnion, RangeUnion]] = {}  # a cache: user name -> (readable keys, writable keys)
 
-    # -- on and off
+    # -- enabling and disabling
 
     def enable(self) -> None:
         """Require a login from now on. Raises RootUserMissing, RootRoleMissing."""
@@ -96,9 +96,9 @@ class AuthStore:
         if self.enabled:
             self.enabled = False
             self.logouts.append("")
-            self._changed()
+            self._bump_revision()
 
-    def _changed(self) -> None:
+    def _bump_revision(self) -> None:
         self.revision += 1
         self._ranges.clear()
 
@@ -118,43 +118,43 @@ class AuthStore:
         if name in self.users:
             raise UserExists
         self.users[name] = User(name, "" if has_no_password else password_hash, (), has_no_password)
-        self._changed()
+        self._bump_revision()
 
     def delete_user(self, name: str) -> None:
         """Delete a user. Raises InvalidManagement (root), UserNotFound."""
         if self.enabled and name == ROOT:
             raise InvalidManagement
-        self.user(name)
+        self.user(name)  # raises if there is no such user
         del self.users[name]
         self.logouts.append(name)
-        self._changed()
+        self._bump_revision()
 
     def change_password(self, name: str, password_hash: str) -> None:
-        """Change a user's password; it has to log in again. Raises UserNotFound."""
+        """Change a user's password, which invalidates the user's tokens. Raises UserNotFound."""
         user = self.user(name)
         self.users[name] = user._replace(password_hash="" if user.has_no_password else password_hash)
         self.logouts.append(name)
-        self._changed()
+        self._bump_revision()
 
     def grant_role(self, name: str, role: str) -> None:
-        """Give a role to a user, unless it has it. Raises UserNotFound, RoleNotFound."""
+        """Grant a role to a user. Do nothing if the user already has it. Raises UserNotFound, RoleNotFound."""
         user = self.user(name)
         if role != ROOT and role not in self.roles:
             raise RoleNotFound
         if role in user.roles:
             return
         self.users[name] = user._replace(roles=tuple(sorted((*user.roles, role))))
-        self._changed()
+        self._bump_revision()
 
     def revoke_role(self, name: str, role: str) -> None:
-        """Take a role from a user. Raises InvalidManagement (root), UserNotFound, RoleNotGranted."""
+        """Revoke a user's role. Raises InvalidManagement (root), UserNotFound, RoleNotGranted."""
         if self.enabled and name == ROOT and role == ROOT:
             raise InvalidManagement
         user = self.user(name)
         if role not in user.roles:
             raise RoleNotGranted
         self.users[name] = user._replace(roles=tuple(other for other in user.roles if other != role))
-        self._changed()
+        self._bump_revision()
 
     # -- roles
 
@@ -171,42 +171,42 @@ class AuthStore:
         if name in self.roles:
             raise RoleExists
         self.roles[name] = []
-        self._changed()
+        self._bump_revision()
 
     def delete_role(self, name: str) -> None:
         """Delete a role, also from its users. Raises InvalidManagement (root), RoleNotFound."""
         if self.enabled and name == ROOT:
             raise InvalidManagement
-        self._role(name)
+        self._role(name)  # raises if there is no such role
         del self.roles[name]
         for user in list(self.users.values()):
             if name in user.roles:
                 self.users[user.name] = user._replace(roles=tuple(role for role in user.roles if role != name))
-        self._changed()
+        self._bump_revision()
 
     def grant_permission(self, name: str, permission: Permission | None) -> None:
         """Add a permission to a role, or replace the one for that range. Raises PermissionNotGiven, InvalidManagement, RoleNotFound."""
         if permission is None:
             raise PermissionNotGiven
-        if not _is_range(permission):
+        if not _has_valid_range(permission):
             raise InvalidManagement
         permissions = self._role(name)
         # Only the first permission with this key is compared, because etcd bisects over the keys alone.
-        place = bisect_left(permissions, permission.key, key=lambda other: other.key)
-        if place < len(permissions) and permissions[place][:2] == permission[:2]:
-            permissions[place] = permission
+        position = bisect_left(permissions, permission.key, key=lambda other: other.key)
+        if position < len(permissions) and permissions[position][:2] == permission[:2]:  # the same key and range_end
+            permissions[position] = permission
         else:
             insort(permissions, permission, key=lambda other: other.key)
-        self._changed()
+        self._bump_revision()
 
     def revoke_permission(self, name: str, key: bytes, range_end: bytes) -> None:
-        """Take a range from a role. Raises RoleNotFound, PermissionNotGranted."""
+        """Revoke a role's permission for a range. Raises RoleNotFound, PermissionNotGranted."""
         permissions = self._role(name)
         kept = [permission for permission in permissions if permission[:2] != (key, range_end)]
         if len(kept) == len(permissions):
             raise PermissionNotGranted
         self.roles[name] = kept
-        self._changed()
+        self._bump_revision()
 
     def permissions_of(self, name: str) -> list[Permission]:
         """Return what a role may do; root has everything. Raises RoleNotFound."""
@@ -254,17 +254,18 @@ class AuthStore:
         user = self.users.get(caller.name)
         if user is None:
             raise PermissionDenied
-        if ROOT not in user.roles and not self._union(user, kind).covers(interval_of(key, range_end)):
+        if ROOT not in user.roles and not self._granted_ranges(user, kind).covers(interval_of(key, range_end)):
             raise PermissionDenied
 
-    def _union(self, user: User, kind: str) -> Union:
+    def _granted_ranges(self, user: User, kind: str) -> RangeUnion:
         unions = self._ranges.get(user.name)
         if unions is None:
             granted = [permission for role in user.roles for permission in self.roles.get(role, ())]
             unions = self._ranges[user.name] = (_union_of(granted, READ), _union_of(granted, WRITE))
-        return unions[0] if kind == READ else unions[1]
+        readable, writable = unions
+        return readable if kind == READ else writable
 
-    # -- whole stores
+    # -- snapshots
 
     def dump(self) -> AuthDump:
         """Return the users and roles, for a snapshot."""
@@ -280,10 +281,10 @@ class AuthStore:
         self.logouts.append("")
 
 
-def _is_range(permission: Permission) -> bool:
+def _has_valid_range(permission: Permission) -> bool:
     key, end, _ = permission
     return bool(key) and (not end or end == b"\0" or key < end)
 
 
-def _union_of(granted: list[Permission], kind: str) -> Union:
-    return Union(interval_of(key, end) for key, end, other in granted if other in (kind, READWRITE))
+def _union_of(granted: list[Permission], kind: str) -> RangeUnion:
+    return RangeUnion(interval_of(key, end) for key, end, other in granted if other in (kind, READWRITE))

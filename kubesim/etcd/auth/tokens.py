@@ -12,39 +12,39 @@ PREFIX_LENGTH = 16
 class Tokens:
     """The valid tokens of one member. A token expires when it has not been used for ``ttl_ns``."""
 
-    __slots__ = ("_ends_ns", "_users", "ttl_ns")
+    __slots__ = ("_expiry_ns", "_users", "ttl_ns")
 
     def __init__(self, ttl_ns: int = TOKEN_TTL_NS) -> None:
         self.ttl_ns = ttl_ns
-        self._users: dict[str, str] = {}
-        self._ends_ns: dict[str, int] = {}  # by expiry: a token that is used moves to the end
+        self._users: dict[str, str] = {}  # token -> user name
+        self._expiry_ns: dict[str, int] = {}  # token -> expiry time, in order of expiry: a token that is used moves to the end
 
     def __len__(self) -> int:
         return len(self._users)
 
     def give(self, token: str, user: str, now_ns: int) -> None:
         """Add a user's token."""
-        self._drop_ended(now_ns)
+        self._drop_expired(now_ns)
         self._users[token] = user
-        self._ends_ns[token] = now_ns + self.ttl_ns
+        self._expiry_ns[token] = now_ns + self.ttl_ns
 
     def user_of(self, token: str, now_ns: int) -> str | None:
         """Return a token's user and restart its TTL; None if it is unknown or has expired."""
-        self._drop_ended(now_ns)
+        self._drop_expired(now_ns)
         user = self._users.get(token)
         if user is not None:
-            del self._ends_ns[token]
-            self._ends_ns[token] = now_ns + self.ttl_ns
+            del self._expiry_ns[token]
+            self._expiry_ns[token] = now_ns + self.ttl_ns
         return user
 
     def log_out(self, user: str) -> None:
         """Invalidate the tokens of a user, or all tokens for ""."""
         for token in [token for token, owner in self._users.items() if owner == user or not user]:
-            del self._users[token], self._ends_ns[token]
+            del self._users[token], self._expiry_ns[token]
 
-    def _drop_ended(self, now_ns: int) -> None:
-        while self._ends_ns:
-            token = next(iter(self._ends_ns))
-            if self._ends_ns[token] > now_ns:
+    def _drop_expired(self, now_ns: int) -> None:
+        while self._expiry_ns:
+            token = next(iter(self._expiry_ns))
+            if self._expiry_ns[token] > now_ns:
                 return
-            del self._ends_ns[token], self._users[token]
+            del self._expiry_ns[token], self._users[token]

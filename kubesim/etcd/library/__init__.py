@@ -1,1 +1,1 @@
-"""The public methods of etcd: ``Store``, and what it shares with the clients of a quorum. ``kubesim.etcd`` exports the names."""
+"""The Python interface to etcd for users: ``Store``, and the methods and types that it shares with the clients of a ``Quorum``."""

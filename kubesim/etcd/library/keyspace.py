@@ -1,4 +1,8 @@
-"""The methods that a ``Store`` and a quorum's client share, written once over the requests of ``etcd/requests.py``."""
+"""The user-facing etcd methods that ``Store`` and the client of a ``Quorum`` share.
+
+Each method validates its arguments and builds a request tuple (see ``etcd/requests.py``), which the subclass executes. The helpers ``span``
+and ``selection`` turn a key, two bounds or a prefix into etcd's (key, range_end).
+"""
 
 from typing import Any, NamedTuple
 
@@ -29,9 +33,11 @@ class Keyspace:
     __slots__ = ()
 
     def _execute(self, request: Request) -> Any:
+        """Execute a request and return its response."""
         raise NotImplementedError
 
     def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
+        """Start a watch, and return the source of its events."""
         raise NotImplementedError
 
     @property
@@ -40,7 +46,7 @@ class Keyspace:
         return int(self._execute(("range", b"\0", None, 0, 0)).revision)
 
     def put(self, key: Text, value: Text, *, lease: int | None = None) -> int:
-        """Write a key and return the new revision. With a ``lease``, the key is deleted when that ends. Raises LeaseNotFound."""
+        """Write a key and return the new revision. With a ``lease``, the key is deleted when the lease ends. Raises LeaseNotFound."""
         return int(self._execute(("put", to_key(key), to_bytes(value, "value"), lease_id(lease))))
 
     def get(self, key: Text, *, revision: int = 0) -> KeyValue | None:
@@ -53,7 +59,8 @@ class Keyspace:
     ) -> KeyValues:
         """Return the keys in [start, end), or those with a ``prefix``, in key order, now or at a ``revision``. A missing bound is open.
 
-        The result is a list. Its ``revision`` is the store's at the read, and ``total`` counts the keys without the ``limit``.
+        The result is a list with two attributes: ``revision`` is the store's current revision, and ``total`` is the number of keys in
+        the range regardless of ``limit``.
         """
         found = self._execute(("range", *span(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit)))
         return key_values(found.kvs, found.revision, found.count)
@@ -70,13 +77,13 @@ class Keyspace:
         Args:
             compare: Conditions on keys, such as ``Key("lock").version == 0``.
             success: ``Put``, ``Get``, ``Range``, ``Delete`` or ``Txn``.
-            failure: The same.
+            failure: Operations of the same kinds as in ``success``.
         """
         transaction = Txn(compare, success, failure)
         return transaction.result(self._execute(("txn", transaction.request)))
 
     def watch(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None, revision: int = 0) -> Watch:
-        """Watch a key, the keys in [key, end), or those with a ``prefix``: from now on, or from a ``revision`` on, that included."""
+        """Watch a key, the keys in [key, end), or those with a ``prefix``. Events start now, or at ``revision`` inclusive."""
         first, range_end = selection(key, end, prefix)
         if range_end not in (None, b"\0") and first >= range_end:
             raise ValueError(f"the range from {first!r} to {range_end!r} is empty; expected an end after the key")
@@ -89,7 +96,7 @@ class Keyspace:
         self._execute(("compact", whole_number("revision", revision)))
 
     def lease(self, ttl: Duration) -> int:
-        """Grant a lease and return its ID. ``ttl`` is whole seconds, as a number or like ``"1m"``; as in etcd, it is raised to 2."""
+        """Grant a lease and return its ID. ``ttl`` is whole seconds, as a number or like ``"1m"``. As in etcd, the minimum is 2 s."""
         try:
             ttl_seconds, rest_ns = divmod(read_duration(ttl), SECOND)
         except ValueError as error:

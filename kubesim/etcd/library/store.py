@@ -1,4 +1,7 @@
-"""``kubesim.Store``: one etcd keyspace in this process."""
+"""``kubesim.Store``: an in-memory etcd for direct use from Python, without Raft or a network.
+
+Its methods come from ``Keyspace``. The compiled base class ``PlainCalls`` overrides the most frequent of them with faster versions.
+"""
 
 from typing import Any, Self
 
@@ -51,16 +54,16 @@ class Store(PlainCalls, Keyspace):
 
 
 class _StoreFeed:
-    """Reads a watcher of the store. History is read at once, so that a later compaction does not take it away."""
+    """The source of a ``Watch``'s events. It reads past events when it is created, so that a later compaction cannot drop them."""
 
     def __init__(self, kernel: Kernel, watcher: Watcher) -> None:
         self._kernel = kernel
         self._watcher = watcher
-        self._history = watcher.take()
+        self._past_events = watcher.take()
         self._error: Compacted | None = None
 
     def take(self, timeout_ns: int | None) -> list[KeyValue]:
-        """Return the new events. While there are none, let leases expire until the timeout."""
+        """Return the new events. While there are none, advance the clock up to the timeout, so that leases can expire."""
         kernel = self._kernel
         deadline_ns = _deadline_ns(kernel, timeout_ns or 0)
         events = self._take_until(kernel.now_ns)
@@ -74,16 +77,16 @@ class _StoreFeed:
             raise self._error
         self._kernel.run_due(time_ns)
         try:
-            events = self._history + self._watcher.take()
+            events = self._past_events + self._watcher.take()
         except Compacted as error:
             self._error = error
             raise
-        self._history = []
+        self._past_events = []
         return events
 
     def cancel(self) -> None:
-        """Deliver nothing more."""
-        self._history = []
+        """Stop delivering events."""
+        self._past_events = []
         self._watcher.cancel()
 
 

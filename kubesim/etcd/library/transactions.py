@@ -59,12 +59,12 @@ class Field:
         return self._condition("GREATER", operand)
 
     def __le__(self, operand: int) -> Condition:
-        return self._condition("LESS", self._number(operand) + 1)
+        return self._condition("LESS", self._require_integer(operand) + 1)
 
     def __ge__(self, operand: int) -> Condition:
-        return self._condition("GREATER", self._number(operand) - 1)
+        return self._condition("GREATER", self._require_integer(operand) - 1)
 
-    def _number(self, operand: int) -> int:
+    def _require_integer(self, operand: int) -> int:
         if self._target == "VALUE" or not isinstance(operand, Integral):
             raise TypeError("<= and >= compare a version, revision or lease with an integer; values have ==, !=, < and >")
         return operand
@@ -80,7 +80,7 @@ class Key:
     __slots__ = ("_selection",)
 
     def __init__(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> None:
-        self._selection = selection(key, end, prefix)
+        self._selection = selection(key, end, prefix)  # etcd's (key, range_end)
 
     @property
     def value(self) -> Field:
@@ -109,7 +109,7 @@ class Key:
 
 
 class Operation:
-    """One step of a transaction. Each kind takes the arguments and gives the result of the store's method of the same name."""
+    """An operation in a transaction. Each subclass has the arguments and the result of the ``Store`` method of the same name."""
 
     __slots__ = ("request",)
     request: Any
@@ -204,9 +204,9 @@ class Txn(Operation):
     __slots__ = ("_failure", "_success")
 
     def __init__(self, compare: Conditions = (), success: Operations = (), failure: Operations = ()) -> None:
-        conditions = _listed("compare", compare, Condition, 'a condition such as Key("a").version == 0')
-        self._success = _listed("success", success, Operation, "Put, Get, Range, Delete or Txn")
-        self._failure = _listed("failure", failure, Operation, "Put, Get, Range, Delete or Txn")
+        conditions = _checked_items("compare", compare, Condition, 'a condition such as Key("a").version == 0')
+        self._success = _checked_items("success", success, Operation, "Put, Get, Range, Delete or Txn")
+        self._failure = _checked_items("failure", failure, Operation, "Put, Get, Range, Delete or Txn")
         self.request = TxnRequest(
             tuple([each.compare for each in conditions]),
             tuple([each.request for each in self._success]),
@@ -220,7 +220,8 @@ class Txn(Operation):
         return TxnResult(response.succeeded, response.revision, results)
 
 
-def _listed(argument: str, given: Any, kind: type, expected: str) -> Sequence[Any]:
+def _checked_items(argument: str, given: Any, kind: type, expected: str) -> Sequence[Any]:
+    """Return one item, or an iterable of items, as a tuple. Raises TypeError, naming ``argument``, unless each is a ``kind``."""
     if isinstance(given, kind):
         return (given,)
     items = tuple(given) if hasattr(given, "__iter__") else (given,)
@@ -241,5 +242,5 @@ def whole_number(argument: str, value: Any) -> int:
 
 
 def lease_id(lease: int | None) -> int:
-    """Return the ID of a lease as etcd spells it: 0 for none."""
+    """Validate a lease ID and return it. None becomes 0, which is etcd's value for no lease."""
     return 0 if lease is None else whole_number("lease", lease)

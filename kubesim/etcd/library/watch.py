@@ -1,4 +1,4 @@
-"""A watch as users read it: poll it, wait on it, or iterate over it."""
+"""The ``Watch`` that ``Store.watch`` and the clients of a ``Quorum`` return. Users poll it, wait on it, or iterate over it."""
 
 from collections import deque
 from collections.abc import Iterator
@@ -12,10 +12,10 @@ class Feed(Protocol):
     """The source of a watch's events."""
 
     def take(self, timeout_ns: int | None) -> list[KeyValue]:
-        """Return the new events, waiting up to ``timeout_ns`` for the first; None lets the feed decide. Raises Compacted."""
+        """Return the new events, waiting up to ``timeout_ns`` for the first. None selects the feed's default. Raises Compacted."""
 
     def cancel(self) -> None:
-        """Deliver nothing more."""
+        """Stop delivering events."""
 
 
 class Watch:
@@ -23,8 +23,9 @@ class Watch:
 
     An event is a ``KeyValue``. ``is_delete`` marks a deletion, and ``previous`` is the key-value that it replaced.
 
-    Iteration yields the events one by one. On a ``Store`` it ends when none is left. On a quorum it waits for the next: for ever in a
-    spawned function, and otherwise up to the client's timeout. A ``with`` block cancels the watch at its end.
+    Iteration yields the events one by one. On a ``Store`` it ends when none is left. On a quorum it waits for the next event:
+    indefinitely in a function started by ``Quorum.spawn``, and otherwise up to the client's timeout. Leaving a ``with`` block cancels the
+    watch.
 
     Reading raises ``Compacted`` if events that the watch has not received were compacted. List the keys again and start a new watch.
     """

@@ -1,4 +1,4 @@
-"""Merges the Raft messages of one Ready, so that the receiver reaches the same state with fewer steps and responses.
+"""Merges the messages of one Ready (a batch of Raft's output), so that each receiver reaches the same state in fewer steps.
 
 Consecutive appends become one append. Of consecutive acknowledgements only the last is kept.
 """
@@ -9,21 +9,21 @@ from kubesim._core.raft.messages import APPEND, APPEND_RESPONSE, Message
 
 
 def merged(messages: Iterable[Message]) -> list[Message]:
-    """Return messages that have the effect of these, in the same order for each receiver. O(messages + entries)."""
-    found: list[Message] = []
-    last: dict[int, int] = {}  # receiver -> the index in ``found`` of the last message to it
+    """Return an equivalent, possibly shorter list of messages, in the same order for each receiver. O(messages + entries)."""
+    result: list[Message] = []
+    last_position: dict[int, int] = {}  # receiver -> the index in ``result`` of the last message to it
     for message in messages:
-        place = last.get(message.to)
-        if place is not None:
-            before = found[place]
-            if before.type == message.type and before.term == message.term:
-                if message.type == APPEND and message.index == before.index + len(before.entries):
-                    entries, commit = before.entries + message.entries, max(before.commit, message.commit)
-                    found[place] = before._replace(entries=entries, commit=commit)
+        position = last_position.get(message.to)
+        if position is not None:
+            previous = result[position]
+            if previous.type == message.type and previous.term == message.term:
+                if message.type == APPEND and message.index == previous.index + len(previous.entries):
+                    entries, commit = previous.entries + message.entries, max(previous.commit, message.commit)
+                    result[position] = previous._replace(entries=entries, commit=commit)
                     continue
-                if message.type == APPEND_RESPONSE and not before.reject and not message.reject and message.index >= before.index:
-                    found[place] = message
+                if message.type == APPEND_RESPONSE and not previous.reject and not message.reject and message.index >= previous.index:
+                    result[position] = message
                     continue
-        last[message.to] = len(found)
-        found.append(message)
-    return found
+        last_position[message.to] = len(result)
+        result.append(message)
+    return result

@@ -1,6 +1,7 @@
-"""Messages as protobuf bytes, by the tables of ``schema``. The work is done by ``_core/support/protobuf.pyx``.
+"""Encodes and decodes etcd's messages as protobuf, using the descriptions from ``schema.py``. ``_core/support/protobuf.pyx`` does the work.
 
-``decode(encode(message))`` is the message without its defaults. A KeyValue is encoded from a dict or straight from a record of the store.
+A decoded message is a dict of field names to values (``Fields``), without the fields that have their default value. A KeyValue message can
+be encoded from such a dict, or directly from a ``KeyValue`` record of the store.
 """
 
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,10 @@
-"""Messages as the JSON of etcd's gateway: etcd's field names, 64-bit numbers as strings, bytes in base64, enums by name, no defaults.
+"""Converts etcd's messages to and from the JSON of its gRPC gateway. A ``Message`` is the description of a type, and ``Fields`` is a value.
 
-Read as protobuf's JSON is: names in either spelling, numbers as numbers or strings, both alphabets of base64, enums by name or number,
-unknown fields ignored. Upstream: grpc-gateway with ``UseProtoNames``, ``EmitUnpopulated: false`` and ``DiscardUnknown``.
+The output has etcd's field names, 64-bit numbers as strings, bytes in base64 and enums by name, and omits default values. As in protobuf's
+JSON mapping, the input may have snake_case or camelCase names, numbers as numbers or strings, either base64 alphabet, and enums by name or
+number. Unknown fields are ignored.
+
+Upstream: grpc-gateway with ``UseProtoNames``, ``EmitUnpopulated: false`` and ``DiscardUnknown``.
 """
 
 from base64 import b64decode, b64encode
@@ -16,7 +19,7 @@ from kubesim._core.store.records import KeyValue
 from kubesim.etcd.wire.codec import DEPTH_MAX, Fields
 from kubesim.etcd.wire.schema import Field, Message
 
-WIDE = ("int64", "uint64")
+KINDS_64_BIT = ("int64", "uint64")
 LIMITS = {"int64": (-(1 << 63), (1 << 63) - 1), "uint64": (0, (1 << 64) - 1), "uint32": (0, (1 << 32) - 1)}
 
 
@@ -29,38 +32,38 @@ class JsonError(ValueError):
 
 def to_json(message: Message, value: Fields) -> bytes:
     """Return a message as JSON text."""
-    return orjson.dumps(to_plain(message, value))
+    return orjson.dumps(to_json_object(message, value))
 
 
-def to_plain(message: Message, value: Fields) -> Fields:
+def to_json_object(message: Message, value: Fields) -> Fields:
     """Return a message as dicts, lists and scalars, ready for ``json.dumps``."""
-    plain = {}
+    json_object = {}
     for field in message.fields:
         item = value.get(field.name)
         if item is None:
             continue
         if field.is_repeated:
             if item:
-                plain[field.name] = [_plain(field, one) for one in item]
-        elif item or field.in_union or field.kind == "message":
+                json_object[field.name] = [_json_value(field, element) for element in item]
+        elif item or field.in_union or field.kind == "message":  # a member of a oneof is written even at its default value
             if field.kind == "enum" and _is_default(field, item) and not field.in_union:
                 continue
-            plain[field.name] = _plain(field, item)
-    return plain
+            json_object[field.name] = _json_value(field, item)
+    return json_object
 
 
 def _is_default(field: Field, item: Any) -> bool:
     return item == 0 or item == field.enum[0]
 
 
-def _plain(field: Field, item: Any) -> Any:
+def _json_value(field: Field, item: Any) -> Any:
     kind = field.kind
     if kind == "bytes":
         return b64encode(item).decode()
     if kind == "message":
         assert field.message is not None
-        return _plain_record(item) if isinstance(item, KeyValue) else to_plain(field.message, item)
-    if kind in WIDE:
+        return _json_record(item) if isinstance(item, KeyValue) else to_json_object(field.message, item)
+    if kind in KINDS_64_BIT:
         return str(item)
     if kind == "string":
         return item.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
@@ -69,18 +72,18 @@ def _plain(field: Field, item: Any) -> Any:
     return item
 
 
-def _plain_record(record: KeyValue) -> Fields:
-    plain = {"key": b64encode(record.key).decode()}
+def _json_record(record: KeyValue) -> Fields:
+    json_object = {"key": b64encode(record.key).decode()}
     if record.create_revision:
-        plain["create_revision"] = str(record.create_revision)
-    plain["mod_revision"] = str(record.mod_revision)
+        json_object["create_revision"] = str(record.create_revision)
+    json_object["mod_revision"] = str(record.mod_revision)
     if record.version:
-        plain["version"] = str(record.version)
+        json_object["version"] = str(record.version)
     if record.value:
-        plain["value"] = b64encode(record.value).decode()
+        json_object["value"] = b64encode(record.value).decode()
     if record.lease:
-        plain["lease"] = str(record.lease)
-    return plain
+        json_object["lease"] = str(record.lease)
+    return json_object
 
 
 # -- reading
@@ -91,10 +94,10 @@ def from_json(message: Message, text: bytes) -> Fields:
     if not text.strip():
         return {}
     try:
-        plain = orjson.loads(text)
+        json_object = orjson.loads(text)
     except orjson.JSONDecodeError as error:
         raise JsonError(f"proto: syntax error (line {error.lineno}:{error.colno}): {error.msg}") from None
-    return from_plain(message, plain)
+    return from_json_object(message, json_object)
 
 
 def concatenated(message: Message, text: str) -> Iterator[tuple[Fields, int]]:
@@ -102,47 +105,47 @@ def concatenated(message: Message, text: str) -> Iterator[tuple[Fields, int]]:
 
     Raises JsonError if the rest cannot be the start of a message.
     """
-    decoder, at = JSONDecoder(), 0
+    decoder, position = JSONDecoder(), 0
     while True:
-        while at < len(text) and text[at] in " \t\r\n":
-            at += 1
-        if at == len(text):
+        while position < len(text) and text[position] in " \t\r\n":
+            position += 1
+        if position == len(text):
             return
         try:
-            plain, at = decoder.raw_decode(text, at)
+            json_object, position = decoder.raw_decode(text, position)
         except JSONDecodeError as error:
             is_cut_off = error.pos >= len(text.rstrip()) - 1 or error.msg.startswith("Unterminated string")
-            if text[at] != "{" or not is_cut_off:
+            if text[position] != "{" or not is_cut_off:
                 raise JsonError(f"proto: syntax error (line {error.lineno}:{error.colno}): {error.msg}") from None
             return
-        yield from_plain(message, plain), at
+        yield from_json_object(message, json_object), position
 
 
-def from_plain(message: Message, plain: Any, depth: int = 0) -> Fields:
+def from_json_object(message: Message, json_object: Any, depth: int = 0) -> Fields:
     """Turn parsed JSON into a message. Raises JsonError."""
-    if not isinstance(plain, dict):
-        raise JsonError(f"proto: syntax error (line 1:1): unexpected token {_shown(plain)}")
+    if not isinstance(json_object, dict):
+        raise JsonError(f"proto: syntax error (line 1:1): unexpected token {_excerpt(json_object)}")
     if depth > DEPTH_MAX:
         raise JsonError("proto: exceeded max recursion depth")
     value: Fields = {}
-    for name, item in plain.items():
-        field = message.by_name.get(name) or message.by_name.get(_snake(name))
+    for name, item in json_object.items():
+        field = message.by_name.get(name) or message.by_name.get(_snake_case(name))
         if field is None or item is None:
             continue
         if field.in_union and any(other in value for other in message.union):
-            raise JsonError(f"proto: (line 1:2): error parsing {_shown(name)}, oneof is already set")
+            raise JsonError(f"proto: (line 1:2): error parsing {_excerpt(name)}, oneof is already set")
         if field.is_repeated:
             if not isinstance(item, list):
                 raise _invalid(field, item)
-            value[field.name] = [_read(field, one, depth) for one in item]
+            value[field.name] = [_read(field, element, depth) for element in item]
         else:
-            read = _read(field, item, depth)
-            if read or field.in_union or field.kind == "message":
-                value[field.name] = read
+            parsed = _read(field, item, depth)
+            if parsed or field.in_union or field.kind == "message":
+                value[field.name] = parsed
     return value
 
 
-def _snake(name: str) -> str:
+def _snake_case(name: str) -> str:
     return "".join("_" + letter.lower() if letter.isupper() else letter for letter in name)
 
 
@@ -150,7 +153,7 @@ def _read(field: Field, item: Any, depth: int) -> Any:
     kind = field.kind
     if kind == "message":
         assert field.message is not None
-        return from_plain(field.message, item, depth + 1)
+        return from_json_object(field.message, item, depth + 1)
     if kind == "bytes":
         return _read_bytes(field, item)
     if kind == "bool":
@@ -199,8 +202,8 @@ def _read_number(field: Field, item: Any) -> int:
 
 
 def _invalid(field: Field, item: Any) -> JsonError:
-    return JsonError(f"proto: (line 1:1): invalid value for {field.kind} field {field.name}: {_shown(item)}")
+    return JsonError(f"proto: (line 1:1): invalid value for {field.kind} field {field.name}: {_excerpt(item)}")
 
 
-def _shown(item: Any) -> str:
+def _excerpt(item: Any) -> str:
     return orjson.dumps(item).decode()[:100]

@@ -1,7 +1,8 @@
-"""A binary encoding of plain values, for the messages between members and for their logs and snapshots.
+"""A compact binary encoding of Python values, which real member processes use for their peer messages, logs and snapshots.
 
-It covers None, booleans, integers of any size, bytes, strings, tuples, lists, and the named tuples in ``RECORDS``. Unlike pickle, the
-decoder builds nothing else. For compatibility the numbers of the records never change, and new fields go at the end, with a default.
+It covers None, booleans, integers of any size, bytes, strings, tuples, lists, key-values, and the named tuples in ``RECORDS``. Unlike
+pickle, the decoder cannot build any other type. Each value starts with a tag byte. To keep old files readable, the numbers in ``RECORDS``
+never change, and a new field goes at the end of its named tuple, with a default.
 """
 
 from functools import lru_cache
@@ -35,9 +36,11 @@ RECORDS: dict[int, type] = {
     14: Permission,
 }
 NUMBERS = {kind: number for number, kind in RECORDS.items()}
+# The tag bytes. The encoder writes them as literals: b"\x03" is POSITIVE, b"\x05" BYTES, b"\x09" RECORD, b"\x0b" API, and so on.
+# API is the request ("api", message, encoded), where ``encoded`` is the message in protobuf.
 NONE, FALSE, TRUE, POSITIVE, NEGATIVE, BYTES, TEXT, TUPLE, LIST, RECORD, KEY_VALUE, API = range(12)
 DEPTH_MAX = 32
-INTERNAL = MESSAGES["InternalRaftRequest"]
+INTERNAL_RAFT_REQUEST = MESSAGES["InternalRaftRequest"]
 
 
 def pack(value: Any) -> bytes:
@@ -50,16 +53,17 @@ def pack(value: Any) -> bytes:
 
 
 def _pack_api_proposal(proposal: Proposal) -> bytes:
-    """A fast path for nearly all log entries. It gives the same bytes as ``_pack``."""
+    """Encode the proposal of an API request, as nearly all log entries are. This fast path gives the same bytes as ``_pack``."""
     assert proposal.number is not None
     member_id, epoch, count = proposal.number
     encoded = proposal.request[2]
-    return b"".join((_proposal_head(member_id, epoch), _big(count), b"\x0b", varint(len(encoded)), encoded))
+    return b"".join((_proposal_head(member_id, epoch), _unsigned_varint(count), b"\x0b", varint(len(encoded)), encoded))
 
 
 @lru_cache(16)
 def _proposal_head(member_id: int, epoch: int) -> bytes:
-    return b"\x09\x07\x02\x07\x03\x03" + _big(member_id) + b"\x03" + _big(epoch) + b"\x03"
+    """Return the bytes before a proposal's counter: RECORD 7 with 2 fields, TUPLE of 3, the member ID, the epoch, and POSITIVE."""
+    return b"\x09\x07\x02\x07\x03\x03" + _unsigned_varint(member_id) + b"\x03" + _unsigned_varint(epoch) + b"\x03"
 
 
 def _pack(out: list[bytes], value: Any) -> None:
@@ -71,27 +75,27 @@ def _pack(out: list[bytes], value: Any) -> None:
     elif kind is bool:
         out.append(b"\x02" if value else b"\x01")
     elif kind is int:
-        out += (b"\x03", _big(value)) if value >= 0 else (b"\x04", _big(-value))
+        out += (b"\x03", _unsigned_varint(value)) if value >= 0 else (b"\x04", _unsigned_varint(-value))
     elif kind is str:
         data = value.encode("utf-8", "surrogateescape")
         out += (b"\x06", varint(len(data)), data)
     elif kind is KeyValue:
-        _pack_record(out, value)
+        _pack_key_value(out, value)
     elif kind is tuple and len(value) == 3 and value[0] == "api":
-        out += (b"\x0b", varint(len(value[2])), value[2])  # a request of the API: its own bytes say all
+        out += (b"\x0b", varint(len(value[2])), value[2])  # only the protobuf bytes; the decoder rebuilds the message from them
     elif kind in NUMBERS:
         out += (b"\x09", varint(NUMBERS[kind]), varint(len(value)))
-        for part in value:
-            _pack(out, part)
+        for item in value:
+            _pack(out, item)
     elif kind is tuple or kind is list:
         out += (b"\x07" if kind is tuple else b"\x08", varint(len(value)))
-        for part in value:
-            _pack(out, part)
+        for item in value:
+            _pack(out, item)
     else:
         raise TypeError(f"{kind.__name__} cannot be encoded: {value!r}")
 
 
-def _pack_record(out: list[bytes], record: KeyValue) -> None:
+def _pack_key_value(out: list[bytes], record: KeyValue) -> None:
     """A fast path for key-values, which are most of a snapshot. Only the lease can be negative."""
     out += (b"\x0a\x05", varint(len(record.key)), record.key)
     _pack(out, record.value)
@@ -100,93 +104,95 @@ def _pack_record(out: list[bytes], record: KeyValue) -> None:
     out += (b"\x03", varint(record.sub))
 
 
-def _big(number: int) -> bytes:
+def _unsigned_varint(number: int) -> bytes:
     return varint(number) if number < 1 << 63 else long_varint(number)
 
 
 def unpack(data: bytes) -> Any:
     """Decode a value. Raises DecodeError."""
     try:
-        value, at = _unpack(data, 0, 0)
+        value, offset = _unpack(data, 0, 0)
     except (IndexError, TypeError, UnicodeDecodeError) as error:
         raise DecodeError(f"cannot decode the value: {error}") from None
-    if at != len(data):
+    if offset != len(data):
         raise DecodeError("trailing bytes after an encoded value")
     return value
 
 
-def _number(data: bytes, at: int) -> tuple[int, int]:
-    byte = data[at]
-    at += 1
+def _read_varint(data: bytes, offset: int) -> tuple[int, int]:
+    """Return the varint at ``offset``, and the offset after it."""
+    byte = data[offset]
+    offset += 1
     if byte < 0x80:
-        return byte, at
+        return byte, offset
     number, shift = byte & 0x7F, 7
     while True:
-        byte = data[at]
-        at += 1
+        byte = data[offset]
+        offset += 1
         number |= (byte & 0x7F) << shift
         if byte < 0x80:
-            return number, at
+            return number, offset
         shift += 7
 
 
-def _sized(data: bytes, at: int) -> tuple[bytes, int]:
-    size, at = _number(data, at)
-    stop = at + size
+def _read_bytes(data: bytes, offset: int) -> tuple[bytes, int]:
+    """Return the length-prefixed bytes at ``offset``, and the offset after them."""
+    size, offset = _read_varint(data, offset)
+    stop = offset + size
     if stop > len(data):
         raise DecodeError("an encoded value is truncated")
-    return data[at:stop], stop
+    return data[offset:stop], stop
 
 
-def _unpack(data: bytes, at: int, depth: int) -> tuple[Any, int]:
+def _unpack(data: bytes, offset: int, depth: int) -> tuple[Any, int]:
     if depth > DEPTH_MAX:
         raise DecodeError("an encoded value is nested too deeply")
-    kind = data[at]
-    at += 1
+    kind = data[offset]
+    offset += 1
     if kind == BYTES:
-        return _sized(data, at)
+        return _read_bytes(data, offset)
     if kind == POSITIVE:
-        return _number(data, at)
+        return _read_varint(data, offset)
     if kind == NONE:
-        return None, at
+        return None, offset
     if kind == RECORD:
-        number, at = _number(data, at)
+        number, offset = _read_varint(data, offset)
         record = RECORDS.get(number)
         if record is None:
             raise DecodeError(f"no record has number {number}: it is from a newer version")
-        parts, at = _unpack_parts(data, at, depth)
-        return record(*parts), at
+        items, offset = _unpack_items(data, offset, depth)
+        return record(*items), offset
     if kind in (TUPLE, LIST):
-        parts, at = _unpack_parts(data, at, depth)
-        return (tuple(parts) if kind == TUPLE else parts), at
+        items, offset = _unpack_items(data, offset, depth)
+        return (tuple(items) if kind == TUPLE else items), offset
     if kind == TEXT:
-        text, at = _sized(data, at)
-        return text.decode("utf-8", "surrogateescape"), at
+        text, offset = _read_bytes(data, offset)
+        return text.decode("utf-8", "surrogateescape"), offset
     if kind == API:
-        request, at = _sized(data, at)
-        return ("api", decode(INTERNAL, request), request), at
+        request, offset = _read_bytes(data, offset)
+        return ("api", decode(INTERNAL_RAFT_REQUEST, request), request), offset
     if kind == NEGATIVE:
-        number, at = _number(data, at)
-        return -number, at
+        number, offset = _read_varint(data, offset)
+        return -number, offset
     if kind == KEY_VALUE:
-        return _unpack_record(data, at, depth)
+        return _unpack_key_value(data, offset, depth)
     if kind in (FALSE, TRUE):
-        return kind == TRUE, at
+        return kind == TRUE, offset
     raise DecodeError(f"unknown value kind {kind}")
 
 
-def _unpack_parts(data: bytes, at: int, depth: int) -> tuple[list[Any], int]:
-    size, at = _number(data, at)
-    parts = []
+def _unpack_items(data: bytes, offset: int, depth: int) -> tuple[list[Any], int]:
+    size, offset = _read_varint(data, offset)
+    items = []
     for _ in range(size):
-        part, at = _unpack(data, at, depth + 1)
-        parts.append(part)
-    return parts, at
+        item, offset = _unpack(data, offset, depth + 1)
+        items.append(item)
+    return items, offset
 
 
-def _unpack_record(data: bytes, at: int, depth: int) -> tuple[KeyValue, int]:
-    parts = []
-    for _ in range(7):
-        part, at = _unpack(data, at, depth + 1)
-        parts.append(part)
-    return record_of(*parts), at
+def _unpack_key_value(data: bytes, offset: int, depth: int) -> tuple[KeyValue, int]:
+    items = []
+    for _ in range(7):  # key, value, create_revision, mod_revision, version, lease, sub
+        item, offset = _unpack(data, offset, depth + 1)
+        items.append(item)
+    return record_of(*items), offset

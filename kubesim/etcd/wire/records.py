@@ -1,4 +1,7 @@
-"""Converts the KV service's messages to the named tuples that ``kv.py`` and ``txn.py`` execute, and the results back to messages."""
+"""Converts the KV service's messages, which are dicts (``Fields``), to the named tuples that ``kv.py`` and ``txn.py`` execute, and back.
+
+The ``*_record`` functions convert a request message. The ``*_message`` functions build the response message from a result.
+"""
 
 from typing import Any
 
@@ -14,7 +17,7 @@ OPERANDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revis
 
 
 def range_record(message: Fields) -> RangeRequest:
-    """Return a RangeRequest as a record."""
+    """Convert a RangeRequest message to its named tuple."""
     get = message.get
     return RangeRequest(
         get("key", b""),
@@ -33,24 +36,24 @@ def range_record(message: Fields) -> RangeRequest:
 
 
 def put_record(message: Fields) -> PutRequest:
-    """Return a PutRequest as a record."""
+    """Convert a PutRequest message to its named tuple."""
     get = message.get
     return PutRequest(get("key", b""), get("value", b""), get("lease", 0), get("ignore_value", False), get("ignore_lease", False))
 
 
 def delete_record(message: Fields) -> DeleteRequest:
-    """Return a DeleteRangeRequest as a record."""
+    """Convert a DeleteRangeRequest message to its named tuple."""
     return DeleteRequest(message.get("key", b""), message.get("range_end") or None)
 
 
 def txn_record(message: Fields, depth: int = 0) -> TxnRequest:
-    """Return a TxnRequest as a record. Raises DecodeError when it is nested too deeply."""
+    """Convert a TxnRequest message to its named tuple. Raises DecodeError if it is nested too deeply."""
     if depth > DEPTH_MAX:
         raise DecodeError("the transaction is nested too deeply")
     return TxnRequest(
-        tuple(_compare(one) for one in message.get("compare", ())),
-        tuple(_operation(one, depth) for one in message.get("success", ())),
-        tuple(_operation(one, depth) for one in message.get("failure", ())),
+        tuple(_compare(item) for item in message.get("compare", ())),
+        tuple(_operation(item, depth) for item in message.get("success", ())),
+        tuple(_operation(item, depth) for item in message.get("failure", ())),
     )
 
 
@@ -61,19 +64,19 @@ def _compare(message: Fields) -> Compare:
 
 
 def _operation(message: Fields, depth: int) -> Operation:
-    for name, one in message.items():
+    for name, item in message.items():
         if name == "request_range":
-            return range_record(one)
+            return range_record(item)
         if name == "request_put":
-            return put_record(one)
+            return put_record(item)
         if name == "request_delete_range":
-            return delete_record(one)
+            return delete_record(item)
         if name == "request_txn":
-            return txn_record(one, depth + 1)
+            return txn_record(item, depth + 1)
     return None
 
 
-# -- answers
+# -- responses
 
 
 def without_value(record: KeyValue) -> Fields:
@@ -87,44 +90,44 @@ def without_value(record: KeyValue) -> Fields:
     }
 
 
-def range_message(answer: RangeResponse, request: Fields) -> Fields:
+def range_message(result: RangeResponse, request: Fields) -> Fields:
     """Return the RangeResponse to a RangeRequest."""
-    kvs: list[Any] = answer.kvs
+    kvs: list[Any] = result.kvs
     if request.get("keys_only"):
-        kvs = [without_value(record) for record in answer.kvs]
-    return {"header": {"revision": answer.revision}, "kvs": kvs, "more": answer.more, "count": answer.count}
+        kvs = [without_value(record) for record in result.kvs]
+    return {"header": {"revision": result.revision}, "kvs": kvs, "more": result.more, "count": result.count}
 
 
-def put_message(answer: PutResponse, request: Fields) -> Fields:
+def put_message(result: PutResponse, request: Fields) -> Fields:
     """Return the PutResponse to a PutRequest."""
-    message: Fields = {"header": {"revision": answer.revision}}
-    if request.get("prev_kv") and answer.previous is not None:
-        message["prev_kv"] = answer.previous
+    message: Fields = {"header": {"revision": result.revision}}
+    if request.get("prev_kv") and result.previous is not None:
+        message["prev_kv"] = result.previous
     return message
 
 
-def delete_message(answer: DeleteResponse, request: Fields) -> Fields:
+def delete_message(result: DeleteResponse, request: Fields) -> Fields:
     """Return the DeleteRangeResponse to a DeleteRangeRequest."""
-    message: Fields = {"header": {"revision": answer.revision}, "deleted": answer.deleted}
+    message: Fields = {"header": {"revision": result.revision}, "deleted": result.deleted}
     if request.get("prev_kv"):
-        message["prev_kvs"] = answer.previous
+        message["prev_kvs"] = result.previous
     return message
 
 
-def txn_message(answer: TxnResponse, request: Fields) -> Fields:
+def txn_message(result: TxnResponse, request: Fields) -> Fields:
     """Return the TxnResponse to a TxnRequest. A nested one has an empty header."""
-    branch = request.get("success" if answer.succeeded else "failure", ())
-    responses = [_response(one, operation) for one, operation in zip(answer.responses, branch, strict=True)]
-    header = {"revision": answer.revision} if answer.revision else {}
-    return {"header": header, "succeeded": answer.succeeded, "responses": responses}
+    branch = request.get("success" if result.succeeded else "failure", ())
+    responses = [_response(item, operation) for item, operation in zip(result.responses, branch, strict=True)]
+    header = {"revision": result.revision} if result.revision else {}
+    return {"header": header, "succeeded": result.succeeded, "responses": responses}
 
 
-def _response(answer: Any, operation: Fields) -> Fields:
+def _response(result: Any, operation: Fields) -> Fields:
     name, request = next(iter(operation.items()))
     if name == "request_range":
-        return {"response_range": range_message(answer, request)}
+        return {"response_range": range_message(result, request)}
     if name == "request_put":
-        return {"response_put": put_message(answer, request)}
+        return {"response_put": put_message(result, request)}
     if name == "request_delete_range":
-        return {"response_delete_range": delete_message(answer, request)}
-    return {"response_txn": txn_message(answer, request)}
+        return {"response_delete_range": delete_message(result, request)}
+    return {"response_txn": txn_message(result, request)}

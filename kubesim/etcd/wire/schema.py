@@ -1,4 +1,4 @@
-"""Parses ``table`` into the descriptions of messages, fields and methods that the codecs use."""
+"""Parses the text tables of ``table.py`` into descriptions of etcd's protobuf messages, fields and gRPC methods, which the codecs use."""
 
 from typing import NamedTuple
 
@@ -6,7 +6,7 @@ from kubesim._core.support.protobuf import Layout
 from kubesim.etcd.wire import table
 from kubesim.etcd.wire.varint import varint
 
-VARINT, BYTES = 0, 2
+VARINT, BYTES = 0, 2  # protobuf's wire types
 INTEGERS = ("int64", "uint64", "uint32", "bool")
 
 
@@ -28,7 +28,7 @@ class Field:
 
 
 class Message:
-    """One message: its fields in the order of their numbers, by tag and by name; ``layout`` is the same for the compiled codec."""
+    """The description of one message type. ``fields`` is sorted by number, and ``layout`` describes them to the compiled codec."""
 
     __slots__ = ("by_name", "by_tag", "fields", "layout", "name", "union")
 
@@ -38,14 +38,14 @@ class Message:
         self.fields: list[Field] = []
         self.by_tag: dict[int, Field] = {}
         self.by_name: dict[str, Field] = {}
-        self.union: list[str] = []  # the fields of its oneof; no message has two
+        self.union: list[str] = []  # the names of the fields in its oneof; no message has more than one oneof
 
     def __repr__(self) -> str:
         return f"<Message {self.name}>"
 
 
 class Method(NamedTuple):
-    """One call: ``path`` is gRPC's, ``gateway_paths`` are those of the JSON gateway."""
+    """The description of one gRPC method. ``path`` is its gRPC path, and ``gateway_paths`` are its paths in the JSON gateway."""
 
     name: str
     path: str
@@ -57,14 +57,14 @@ class Method(NamedTuple):
 
 
 def schema(messages_text: str, enums_text: str = "") -> dict[str, Message]:
-    """Read a table. Raises KeyError for a type that is not in it."""
+    """Parse tables in the format of ``table.py``, and return the message types by name. Raises KeyError for an undefined type."""
     enums = {name: tuple(values.split()) for name, values in (line.split(":") for line in enums_text.split("\n") if line)}
     lines = [line.partition(":") for line in messages_text.split("\n") if line]
     messages = {name: Message(name) for name, _, _ in lines}
     for name, _, fields in lines:
         message = messages[name]
         for text in fields.split(",") if fields.strip() else ():
-            _add(message, text.strip(), messages, enums)
+            _add_field(message, text.strip(), messages, enums)
         message.fields.sort(key=lambda field: field.number)
         for field in message.fields:
             nested = field.message.layout if field.message is not None else None
@@ -72,7 +72,8 @@ def schema(messages_text: str, enums_text: str = "") -> dict[str, Message]:
     return messages
 
 
-def _add(message: Message, text: str, messages: dict[str, Message], enums: dict[str, tuple[str, ...]]) -> None:
+def _add_field(message: Message, text: str, messages: dict[str, Message], enums: dict[str, tuple[str, ...]]) -> None:
+    """Parse one field, such as ``kvs=2 KeyValue*``, and add it to the message."""
     label, kind = text.split(" ")
     name, number = label.split("=")
     in_union, is_repeated = kind.startswith("?"), kind.endswith("*")
@@ -96,7 +97,7 @@ def _add(message: Message, text: str, messages: dict[str, Message], enums: dict[
         message.union.append(name)
 
 
-def _methods() -> list[Method]:
+def _parse_methods() -> list[Method]:
     methods = []
     for line in table.METHODS.split("\n"):
         if line:
@@ -116,4 +117,4 @@ def _methods() -> list[Method]:
 
 
 MESSAGES = schema(table.MESSAGES, table.ENUMS)
-METHODS = _methods()
+METHODS = _parse_methods()

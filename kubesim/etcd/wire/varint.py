@@ -1,8 +1,8 @@
-"""Numbers as protobuf writes them: seven bits a byte, the lowest first."""
+"""Encodes integers as protobuf varints: seven bits per byte, least significant first."""
 
 from functools import lru_cache
 
-SMALL_MAX = 1 << 11  # most lengths
+SMALL_MAX = 1 << 11  # the varints of smaller numbers, which include most lengths, are precomputed in SMALL
 
 
 def varint(number: int) -> bytes:
