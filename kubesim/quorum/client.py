@@ -1,4 +1,7 @@
-"""A client of a quorum, whose calls block in virtual time."""
+"""The client that ``Quorum.client`` returns. It wraps the callback-based ``EtcdClient`` in calls that block while virtual time passes.
+
+Each call is recorded in the quorum's history, for ``Quorum.check``. A spawned function is user code that ``Quorum.spawn`` has started.
+"""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -18,17 +21,18 @@ from kubesim.quorum.checks.watches import WatchRecord
 from kubesim.quorum.client_host import ClientHost
 from kubesim.quorum.environment import Environment
 
-Outcome = tuple[Any, Exception | None]
+Outcome = tuple[Any, Exception | None]  # (response, error)
 
 
 class Client(Keyspace):
-    """The methods of ``Store`` on a quorum. A call lets virtual time pass until the response arrives, or the timeout.
+    """A client of a quorum, with the methods of ``Store``. A call advances virtual time until the response arrives or it times out.
 
-    It sends to its members in turn, and skips those that it cannot reach or that have no leader. A read is retried, and so is a write
-    that no member has accepted. Without a response a call raises ``Unavailable``, or ``OutcomeUnknown`` if it may have taken effect.
+    The client uses its members in round robin order, and skips those that it cannot reach or that have no leader. It retries reads, and
+    writes that no member has accepted. A call without a response raises ``Unavailable``, or ``OutcomeUnknown`` if it may have taken
+    effect.
 
     Attributes:
-        name (str): The name of its host, for faults.
+        name (str): The name of the client's host, by which fault methods refer to it.
     """
 
     __slots__ = ("_connection", "_environment", "_host", "_is_serializable", "name")
@@ -48,20 +52,21 @@ class Client(Keyspace):
         environment.admit(request)
 
         def send(done: Callable[[Outcome], None]) -> None:
-            def returned(response: Any, error: Exception | None) -> None:
+            def on_response(response: Any, error: Exception | None) -> None:
                 done((response, error))
 
-            history, is_local = environment.history, self._is_serializable and is_read(request)
-            callback = returned if history is None else history.record(self.name, request, returned, is_local)
-            self._connection.submit(request, callback, is_local)
+            history = environment.history
+            is_serializable = self._is_serializable and is_read(request)
+            callback = on_response if history is None else history.record(self.name, request, on_response, is_serializable)
+            self._connection.submit(request, callback, is_serializable)
 
         response, error = environment.driver.wait(send)
         if error is not None:
-            raise_for(request, error)
+            raise_user_error(request, error)
         return environment.exported(response)
 
     def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
-        """A read fixes the first revision, or finds that it was compacted, before the call returns."""
+        """Start a watch. A read comes first, to determine the start revision or to raise Compacted before this call returns."""
         if revision:
             with suppress(FutureRevision):
                 self._execute(("range", key, None, revision, 0))
@@ -70,14 +75,14 @@ class Client(Keyspace):
             return _ClientFeed(self, WatchRecord(key, range_end, start_revision))
 
 
-def raise_for(request: Request, error: Exception) -> None:
-    """Raise the error that a user gets for etcd's."""
+def raise_user_error(request: Request, error: Exception) -> None:
+    """Raise the user-facing exception for an etcd error. A transient error becomes ``Unavailable`` or ``OutcomeUnknown``."""
     if not isinstance(error, ClusterError) or not _is_transient(error):
         raise copy(error)  # the original stays in the history, without a traceback
-    what = describe(request)
+    description = describe(request)
     if error.is_unknown and not is_read(request) and request[0] != "time_to_live":
-        raise OutcomeUnknown(f"{what}: the outcome is unknown ({error}). It may have taken effect, or may do so later") from error
-    raise Unavailable(f"{what}: the quorum is unavailable ({error}). The request had no effect") from error
+        raise OutcomeUnknown(f"{description}: the outcome is unknown ({error}). It may have taken effect, or may do so later") from error
+    raise Unavailable(f"{description}: the quorum is unavailable ({error}). The request had no effect") from error
 
 
 def _is_transient(error: ClusterError) -> bool:
@@ -85,7 +90,7 @@ def _is_transient(error: ClusterError) -> bool:
 
 
 class _ClientFeed:
-    """Buffers the events of a watch, which moves to another member when its own fails."""
+    """Buffers the events of a client's watch until the user reads them."""
 
     def __init__(self, client: Client, record: WatchRecord) -> None:
         self._environment = environment = client._environment
@@ -96,20 +101,20 @@ class _ClientFeed:
         self._waiters: list[Callable[[None], None]] = []
         self._error: Exception | None = None
         self._is_cancelled = False
-        self._watch = client._connection.watch(record.key, record.range_end, record.start_revision, self._received, self._ended)
+        self._watch = client._connection.watch(record.key, record.range_end, record.start_revision, self._on_changes, self._on_end)
         if environment.history is not None:
             environment.history.watches.append(record)
         if environment.process_name() == self._host.name:
             self._host.on_kill[self.cancel] = None
 
-    def _received(self, changes: Sequence[KeyValue], revision: int) -> None:
+    def _on_changes(self, changes: Sequence[KeyValue], revision: int) -> None:
         if self._environment.history is not None:
             self._record.received(changes, revision)
         if changes:
             self._events += changes
             self._wake()
 
-    def _ended(self, error: Exception) -> None:
+    def _on_end(self, error: Exception) -> None:
         self._record.ended(error)
         self._error = error
         self._wake()
@@ -125,7 +130,7 @@ class _ClientFeed:
             self._wake()
 
     def take(self, timeout_ns: int | None) -> list[KeyValue]:
-        """Return the new events. Without a timeout, a spawned function waits for ever, and other callers as long as for a request."""
+        """Return the new events. With no timeout, a spawned function waits indefinitely, and others for the client's timeout."""
         environment = self._environment
         if timeout_ns is None and environment.process_name() is None:
             timeout_ns = self._timeout_ns
@@ -138,7 +143,7 @@ class _ClientFeed:
         return environment.exported(events)
 
     def _wait(self, timeout_ns: int | None) -> None:
-        """A TimeoutError before the deadline is not the timeout, but the exception of a spawned function."""
+        """Wait for events or for the timeout. An earlier TimeoutError comes from a spawned function, and is raised again."""
         kernel = self._environment.kernel
         start_ns = kernel.now_ns
         try:
@@ -148,7 +153,7 @@ class _ClientFeed:
                 raise
 
     def cancel(self) -> None:
-        """Deliver nothing more."""
+        """Stop delivering events."""
         with self._environment.driver.exclusive():
             self._is_cancelled = True
             self._events = []

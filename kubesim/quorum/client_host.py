@@ -1,4 +1,7 @@
-"""A host outside the quorum. Clients connect from it, and a spawned function may run on it; faults act on both."""
+"""A simulated host on which a quorum's clients run, and possibly a spawned function (user code started by ``Quorum.spawn``).
+
+Network faults of the host affect all its clients. Faults that kill or pause its process affect the spawned function.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -10,17 +13,17 @@ from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.raft import NONE
 from kubesim.faults.hosts import Hosts, Process
 
-PROCESS = "client"
-WATCH_SILENCE_PROGRESSES = 3  # a watch that misses so many progress reports moves to another member
-NUMBER_BITS = 40  # of a request's or stream's number; the higher bits tell which of the host's clients has sent it
+PROCESS = "client"  # the name of the host's only process, as faults refer to it
+MISSED_PROGRESS_MAX = 3  # a watch that misses this many progress notifications moves to another member
+ID_BITS = 40  # the low bits of a message's ID identify the request or stream; the higher bits are the index of the client
 
 
 class ClientHost:
-    """One host with one place in the network.
+    """A host whose clients share one address in the simulated network.
 
     Attributes:
-        program: The spawned function of the same name.
-        on_kill: Called when a fault kills that, to end its watches.
+        program: The spawned function that runs on this host, if any. It has the host's name.
+        on_kill: An ordered set of callbacks that cancel the function's watches when a fault kills it.
     """
 
     def __init__(self, name: str, etcd: EtcdCluster, hosts: Hosts) -> None:
@@ -37,34 +40,36 @@ class ClientHost:
     # -- clients
 
     def connect(self, endpoints: list[str], timeout_ns: int) -> EtcdClient:
-        """Return a new client of the members at these places. It sees later changes of the list."""
-        send = partial(self._send, len(self._clients) << NUMBER_BITS)
+        """Return a new client of the members at these addresses. It keeps the list itself, and so sees members added later."""
+        send = partial(self._send, len(self._clients) << ID_BITS)
         client = EtcdClient(self._etcd.kernel, self.place, endpoints, send, timeout_ns)
         client.endpoints = endpoints
         client.is_healthy = self._is_healthy
-        client.watch_silence_ns = WATCH_SILENCE_PROGRESSES * self._etcd.settings.progress_ns
+        client.watch_silence_ns = MISSED_PROGRESS_MAX * self._etcd.settings.progress_ns
         self._clients.append(client)
         return client
 
     def reopen_watches(self) -> None:
-        """Open the watches of all its clients anew."""
+        """Reopen the watches of all clients on this host."""
         for client in self._clients:
             client.reopen_watches()
 
     def _send(self, high_bits: int, destination: str, message: tuple[Any, ...]) -> None:
+        """Send a client's message, with the client's index added to the message's ID (the second field)."""
         self._etcd.network.send(self.place, destination, (message[0], high_bits | message[1], *message[2:]))
 
     def _receive(self, source: str, message: tuple[Any, ...]) -> None:
-        index, number = divmod(message[1], 1 << NUMBER_BITS)
+        """Route a message to the client whose index is in the message's ID."""
+        index, number = divmod(message[1], 1 << ID_BITS)
         self._clients[index].receive(source, (message[0], number, *message[2:]))
 
-    def _is_healthy(self, place: str) -> bool:
-        """What a health check would say: the member responds, votes and knows a leader."""
-        member, network = self._etcd.member(place), self._etcd.network
+    def _is_healthy(self, address: str) -> bool:
+        """Model a health check: whether the member is running and reachable, is a voter, and has a leader."""
+        member, network = self._etcd.member(address), self._etcd.network
         if not member.is_running or member.is_paused or member.is_removed:
             return False
         raft = member.node.raft
-        return raft.lead != NONE and not raft.learner and network.reaches(self.place, place) and network.reaches(place, self.place)
+        return raft.lead != NONE and not raft.learner and network.reaches(self.place, address) and network.reaches(address, self.place)
 
     # -- the spawned function
 

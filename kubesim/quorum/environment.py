@@ -1,4 +1,8 @@
-"""What a quorum and its clients run in: the kernel, the hosts, the faults and the recording. A ``Cluster`` supplies its own."""
+"""The state that a ``Quorum`` and its clients share: the simulation kernel, the etcd members, the hosts, the faults and the history.
+
+``standalone.py`` builds the environment of a quorum that stands alone. A ``Cluster`` uses a subclass to expose its etcd as a quorum. To
+serve a quorum means to let real etcd clients connect to it (``Quorum.serve``).
+"""
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
@@ -19,11 +23,11 @@ from kubesim.quorum.client_host import ClientHost
 
 Result = TypeVar("Result")
 Method = TypeVar("Method", bound=Callable[..., Any])
-PLACE_SUFFIX = "/etcd"  # a member's place in the network is its name and this
+ADDRESS_SUFFIX = "/etcd"  # a member's address in the simulated network is its name followed by this
 
 
 class Driver:
-    """Lets virtual time pass as fast as it can. A served quorum has a subclass that follows the wall clock."""
+    """Advances virtual time as fast as possible. A quorum that is served in real time uses a subclass that follows the wall clock."""
 
     def __init__(self, kernel: Kernel) -> None:
         self.kernel = kernel
@@ -33,11 +37,11 @@ class Driver:
         return nullcontext()
 
     def wait(self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
-        """Call ``start(done)``, and return the argument of ``done``. Raises TimeoutError."""
+        """Call ``start(done)``, advance time until ``done(result)`` is called, and return the result. Raises TimeoutError."""
         return wait(self.kernel, start, timeout_ns)
 
     def run_for(self, duration_ns: int) -> None:
-        """Let time pass."""
+        """Advance virtual time by a duration."""
         if in_process(self.kernel) or self.kernel.is_running:
             sleep(self.kernel, duration_ns)
         else:
@@ -46,16 +50,16 @@ class Driver:
             virtual.run(self.kernel, self.kernel.now_ns + duration_ns)
 
     def skip(self, duration_ns: int) -> None:
-        """Let time pass without waiting for the wall clock."""
+        """Advance virtual time without waiting for the wall clock."""
         self.run_for(duration_ns)
 
     def run_until(self, predicate: Callable[[], object], timeout_ns: int) -> bool:
-        """Let time pass until the predicate holds; return False after the timeout."""
+        """Advance virtual time until the predicate is true. Return False if the timeout comes first."""
         return wait_until(self.kernel, predicate, timeout_ns)
 
 
 class Environment:
-    """The parts of a quorum. Without ``checks``, nothing is recorded."""
+    """The components of a quorum. If ``checks`` is None, no history is recorded."""
 
     def __init__(self, etcd: EtcdCluster, hosts: Hosts, faults: Injector, spawn: Callable[..., Process], checks: Checks | None) -> None:
         self.kernel = etcd.kernel
@@ -63,16 +67,16 @@ class Environment:
         self.hosts = hosts
         self.faults = faults
         self.spawn = spawn
-        self.processes: Processes | None = None  # of a quorum without a cluster; only that can be served
+        self.processes: Processes | None = None  # runs spawned functions; None in a Cluster, whose quorum cannot be served
         self.checks = checks
         self.start_ns = self.kernel.now_ns
         self.history: History | None = None
         self.driver = Driver(self.kernel)
-        self.places = etcd.hosts  # of the members, with those that were removed; clients share this list
+        self.places = etcd.hosts  # the addresses of all members, including removed ones; clients share this list
         self.client_hosts: dict[str, ClientHost] = {}
-        self.on_member: list[Callable[[str], object]] = []  # called with the place of a member that was added
-        self.closing = ExitStack()
-        self.copy_obstacle: Callable[[], str] = str  # why it cannot be branched, if so
+        self.on_member: list[Callable[[str], object]] = []  # called with the address of a member that was added
+        self.closing = ExitStack()  # the cleanup that ``Quorum.close`` runs
+        self.copy_obstacle: Callable[[], str] = str  # returns why the simulation cannot be copied into a branch, or "" if it can
 
     def begin(self, start_ns: int) -> None:
         """Count time from ``start_ns``, and record the clients from now on."""
@@ -81,13 +85,13 @@ class Environment:
             self.history = History(self.kernel, start_ns)
 
     def member(self, name: str) -> Member:
-        """The member with a name, also one that was removed. Raises ValueError if there never was one."""
-        if f"{name}{PLACE_SUFFIX}" not in self.places:
+        """Return the member with this name, even if it was removed. Raises ValueError if there never was one."""
+        if f"{name}{ADDRESS_SUFFIX}" not in self.places:
             raise ValueError(f"there is no member {name!r}; expected one of {', '.join(map(member_name, self.places))}")
-        return self.etcd.member(name + PLACE_SUFFIX)
+        return self.etcd.member(name + ADDRESS_SUFFIX)
 
     def client_host(self, name: str) -> ClientHost:
-        """The host of the clients and the process with a name; it is added at its first use."""
+        """Return the client host with this name, creating it on first use. Raises ValueError if another host has the name."""
         if name not in self.client_hosts:
             if not isinstance(name, str) or not name or name in self.hosts:
                 raise ValueError(f"name is {name!r}; expected a string that is not the name of a member or another host")
@@ -95,24 +99,27 @@ class Environment:
         return self.client_hosts[name]
 
     def process_name(self) -> str | None:
-        """The name of the calling spawned function, if it is one."""
+        """Return the name of the spawned function that is calling, or None if the caller is not one."""
         return str(current.thread.runtime.name) if in_process(self.kernel) else None
 
     def admit(self, request: Request) -> None:
-        """Raise ValueError for a request that clients may not send here."""
+        """Raise ValueError for a request that clients may not send. This base class allows all requests."""
 
     def exported(self, response: Any) -> Any:
-        """Return a response, or a list of events, as users get it."""
+        """Convert a response, or a list of events, to the form that users get. This base class returns it unchanged."""
         return response
 
 
-def member_name(place: str) -> str:
-    """The name of the member at a place in the network."""
-    return place.removesuffix(PLACE_SUFFIX)
+def member_name(address: str) -> str:
+    """Return the name of the member with this network address."""
+    return address.removesuffix(ADDRESS_SUFFIX)
 
 
 def exclusive(method: Method) -> Method:
-    """Mark a method that uses the simulation without waiting. While the quorum is served, another thread runs the kernel."""
+    """Decorate a method so that it holds the driver's lock. The method must not wait for virtual time to pass.
+
+    The lock is needed while the quorum is served in real time, because another thread then runs the kernel.
+    """
 
     @wraps(method)
     def call(self: Any, /, *arguments: Any, **options: Any) -> Any:

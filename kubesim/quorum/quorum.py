@@ -1,4 +1,8 @@
-"""``kubesim.Quorum``: etcd members on a simulated network, in virtual time."""
+"""``kubesim.Quorum``: a cluster of etcd members on a simulated network, in virtual time, against which users test their etcd clients.
+
+The base classes add the methods for membership, faults, serving real clients, and branching. A spawned function is user code that
+``Quorum.spawn`` runs on a simulated host.
+"""
 
 from collections.abc import Callable, Iterable
 from numbers import Integral
@@ -17,27 +21,28 @@ from kubesim.quorum.checks.observer import Checks, StepChecks
 from kubesim.quorum.checks.operations import Operation
 from kubesim.quorum.client import Client
 from kubesim.quorum.environment import Environment, exclusive
-from kubesim.quorum.failing import Failing
+from kubesim.quorum.failing import FaultMethods
 from kubesim.quorum.membership import MEMBERS_MAX
-from kubesim.quorum.serving import Serving
+from kubesim.quorum.serving import ServingMethods
 from kubesim.quorum.standalone import Timing, standalone
 
 
-class Quorum(Serving, Failing, Branching):
+class Quorum(ServingMethods, FaultMethods, Branching):
     """etcd members that run Raft on a simulated network, with disks and clocks that can fail. A new quorum has a leader.
 
     Time is virtual: it passes in ``run_for`` and ``run_until``, and while a call waits for a response. The same seed and calls give
     the same run. ``close``, or the end of a ``with`` block, ends the spawned functions.
 
-    In the methods of faults, a ``host`` is a member's name, or a client or spawned function or its name. A fault begins at once, and
-    lasts for its ``duration`` or until it is ended. Each returns its number, for ``heal``, and raises ``ScenarioError`` if it is invalid.
+    The ``host`` of a fault method is a client, a spawned function, or the name of either or of a member. A fault begins at once, and lasts
+    for its ``duration`` or until it is ended. Each method returns the fault's number, which ``heal`` accepts, and raises ``ScenarioError``
+    if the fault is invalid.
 
     Args:
-        members: How many, 1 to 9. They are called ``etcd-1``, ``etcd-2`` and so on.
+        members: The number of members, 1 to 9. They are called ``etcd-1``, ``etcd-2`` and so on.
         seed: Seeds all random choices.
-        latency: A message takes between this and twice this.
-        fsync: The same for a write to a disk.
-        election_timeout: As etcd's. A heartbeat is sent ten times as often.
+        latency: The network latency. A message takes between this and twice this.
+        fsync: The disk latency. An fsync takes between this and twice this.
+        election_timeout: etcd's election timeout. The heartbeat interval is a tenth of it.
         snapshot_count: The entries between two snapshots. With a small number, a member that lags is sent a snapshot.
         shuffle_ties: Run simultaneous events in an order drawn from the seed, to expose races.
         record: Keep the history that ``check`` needs. Its size grows with the number of calls.
@@ -75,13 +80,19 @@ class Quorum(Serving, Failing, Branching):
             raise ValueError(f"election_timeout is {election_timeout!r}; expected 10ms to 50s")
         if debug and not record:
             raise ValueError("debug=True cannot be combined with record=False")
-        kernel = Kernel(_number("seed", seed, 0, SEED_MAX), shuffle_ties=shuffle_ties)
-        checks = StepChecks() if debug else Checks() if record else None
-        member_count = _number("members", members, 1, MEMBERS_MAX)
-        self._environment = standalone(kernel, member_count, timing, _number("snapshot_count", snapshot_count, 1, 10**9), checks)
+        kernel = Kernel(_checked_integer("seed", seed, 0, SEED_MAX), shuffle_ties=shuffle_ties)
+        checks: Checks | None = None
+        if debug:
+            checks = StepChecks()
+        elif record:
+            checks = Checks()
+        member_count = _checked_integer("members", members, 1, MEMBERS_MAX)
+        snapshot_count = _checked_integer("snapshot_count", snapshot_count, 1, 10**9)
+        self._environment = standalone(kernel, member_count, timing, snapshot_count, checks)
 
     @classmethod
     def _of(cls, environment: Environment) -> Self:
+        """Return a quorum for an existing environment, such as the etcd of a ``Cluster``."""
         quorum = cls.__new__(cls)
         quorum._environment = environment
         return quorum
@@ -112,21 +123,22 @@ class Quorum(Serving, Failing, Branching):
         """Return a new client, which has the methods of ``Store``.
 
         Args:
-            name: Its host, for faults. In a spawned function the default is the function's host, and otherwise a new one.
-            members: The members that it knows. Default: all, also those added later.
+            name: The name of the client's host. The default is the calling spawned function's host, or otherwise a new host.
+            members: The members that the client connects to. The default is all members, including those added later.
             timeout: How long a call waits for its response.
             serializable: Read from one member without asking the others. Such a read needs no majority, and may be stale.
         """
         environment = self._environment
-        places = environment.places
+        endpoints = environment.places
         if members is not None:
-            places = [environment.member(each).name for each in ([members] if isinstance(members, str) else members)]
-        if not places:
+            member_names = [members] if isinstance(members, str) else members
+            endpoints = [environment.member(each).name for each in member_names]
+        if not endpoints:
             raise ValueError("members is empty; expected at least one member")
-        timeout_ns = self._span_ns("timeout", timeout)
+        timeout_ns = self._checked_duration_ns("timeout", timeout)
         if name is None:
             name = environment.process_name() or self._free_client_name()
-        return Client(environment, environment.client_host(name), places, timeout_ns, serializable)
+        return Client(environment, environment.client_host(name), endpoints, timeout_ns, serializable)
 
     def _free_client_name(self) -> str:
         hosts = self._environment.hosts
@@ -143,10 +155,10 @@ class Quorum(Serving, Failing, Branching):
         lets time pass. ``kill``, ``pause`` and the faults of the network take the process or its name.
 
         Args:
-            function: What to run. It is called anew when it is restarted.
+            function: The function to run. It is called again when it is restarted.
             *arguments: Its arguments.
-            name: By default the function's, numbered if it is taken.
-            timeout: After so many real seconds without waiting for the simulation, it counts as hanging.
+            name: The name of the process and its host. The default is the function's name, with a number if that is taken.
+            timeout: The function counts as hung if it runs for this many real seconds without waiting for the simulation.
         """
         process = self._environment.spawn(function, *arguments, name=name, timeout=timeout)
         try:
@@ -158,7 +170,7 @@ class Quorum(Serving, Failing, Branching):
 
     @property
     def processes(self) -> list[Process]:
-        """The spawned functions, oldest first, also those that have ended."""
+        """The spawned functions, oldest first, including those that have ended."""
         return [host.program for host in list(self._environment.client_hosts.values()) if host.program is not None]
 
     # -- time
@@ -170,12 +182,12 @@ class Quorum(Serving, Failing, Branching):
 
     def run_for(self, duration: Duration) -> Self:
         """Let time pass, such as ``"10s"``, and return the quorum. While it is served in real time, this takes that long."""
-        self._environment.driver.run_for(self._span_ns("duration", duration))
+        self._environment.driver.run_for(self._checked_duration_ns("duration", duration))
         return self
 
     def skip(self, duration: Duration) -> Self:
-        """Like ``run_for``, but at once also while the quorum is served in real time. Real clients are silent meanwhile."""
-        self._environment.driver.skip(self._span_ns("duration", duration))
+        """Like ``run_for``, but without waiting for the wall clock if the quorum is served. Real clients are not served meanwhile."""
+        self._environment.driver.skip(self._checked_duration_ns("duration", duration))
         return self
 
     def run_until(self, condition: Callable[[Self], object], timeout: Duration = "1m") -> Self:
@@ -184,12 +196,12 @@ class Quorum(Serving, Failing, Branching):
         Raises TimeoutError after ``timeout``.
         """
         check_plain("the condition", condition)
-        timeout_ns = self._span_ns("timeout", timeout)
+        timeout_ns = self._checked_duration_ns("timeout", timeout)
         if not self._environment.driver.run_until(lambda: condition(self), timeout_ns):
             raise TimeoutError(f"the condition was not reached within {format_duration(timeout_ns)} of virtual time")
         return self
 
-    def _span_ns(self, field: str, duration: Duration) -> int:
+    def _checked_duration_ns(self, field: str, duration: Duration) -> int:
         span_ns = duration_ns(field, duration)
         if self._environment.kernel.now_ns + span_ns > TIME_NS_MAX:
             raise ValueError(f"{field} is too long; virtual time ends in the year 2262")
@@ -230,12 +242,13 @@ class Quorum(Serving, Failing, Branching):
         return self._environment.kernel
 
     def _branch_obstacle(self) -> str:
+        """Return why the simulation cannot be copied into a branch now, or "" if it can."""
         if names := running(self._environment.kernel):
             return f"spawned functions run in it: {', '.join(names)}"
         return self._environment.copy_obstacle() or super()._branch_obstacle()
 
 
-def _number(argument: str, value: int, low: int, high: int) -> int:
+def _checked_integer(argument: str, value: int, low: int, high: int) -> int:
     if isinstance(value, bool) or not isinstance(value, Integral) or not low <= value <= high:
         raise ValueError(f"{argument} is {value!r}; expected a whole number from {low} to {high}")
     return int(value)

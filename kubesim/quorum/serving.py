@@ -3,10 +3,10 @@
 from typing import Literal, NamedTuple, Protocol, Self
 
 from kubesim.quorum.environment import Environment, exclusive
-from kubesim.quorum.failing import Where, name_of
-from kubesim.quorum.membership import Membership
+from kubesim.quorum.failing import HostLike, name_of
+from kubesim.quorum.membership import MembershipMethods
 
-EXTERNAL = "external"  # the host of the real clients that have none of their own
+EXTERNAL = "external"  # the simulated host to which real clients belong by default
 
 
 class Endpoint(NamedTuple):
@@ -29,11 +29,11 @@ class Servers(Protocol):
     """The listeners of a served quorum."""
 
     def endpoint(self, member: str, client: str) -> Endpoint:
-        """The address at which a client on this host reaches a member."""
+        """Return the address at which a client on the simulated host ``client`` reaches a member."""
 
 
-class Serving(Membership):
-    """Real clients. Their bytes cross the simulated network, so all faults apply to them."""
+class ServingMethods(MembershipMethods):
+    """The base class of ``Quorum`` that serves real clients. Their traffic crosses the simulated network, so all faults apply to it."""
 
     _environment: Environment
     _servers: Servers | None = None
@@ -43,10 +43,11 @@ class Serving(Membership):
 
         Args:
             time: With ``"real"``, a thread runs the quorum by the wall clock, and any client works, also in another process. The run
-                is not deterministic. With ``"virtual"`` it is, but only spawned functions are served, and only over Python's sockets.
+                is not deterministic. With ``"virtual"``, the run is deterministic, but only functions started by ``spawn`` are
+                served, and only over Python's sockets.
 
         Raises:
-            RuntimeError: It has been served before, or belongs to a cluster.
+            RuntimeError: The quorum has been served before, or belongs to a cluster.
         """
         environment = self._environment
         if time not in ("real", "virtual"):
@@ -62,7 +63,7 @@ class Serving(Membership):
         servers = self._servers = Endpoints(environment, environment.processes)
         environment.on_member.append(servers.add_member)
         environment.copy_obstacle = lambda: "it is served"
-        environment.closing.callback(setattr, self, "_servers", _Closed())
+        environment.closing.callback(setattr, self, "_servers", _ClosedServers())
         servers.wait_until_published()
         if time == "real":
             servers.follow_real_time()
@@ -74,11 +75,11 @@ class Serving(Membership):
         return [self.endpoint(member) for member in self.members]
 
     @exclusive
-    def endpoint(self, member: str, client: Where | None = None) -> Endpoint:
+    def endpoint(self, member: str, client: HostLike | None = None) -> Endpoint:
         """Return the address of a member. Raises RuntimeError unless the quorum is served.
 
         Args:
-            member: Its name.
+            member: The member's name.
             client: The host on which a client that uses this address runs, for faults such as ``partition``. In a spawned function
                 the default is the function's host, and otherwise ``"external"``.
         """
@@ -88,6 +89,6 @@ class Serving(Membership):
         return self._servers.endpoint(member, name_of(client or self._environment.process_name() or EXTERNAL))
 
 
-class _Closed:
+class _ClosedServers:
     def endpoint(self, member: str, client: str) -> Endpoint:
         raise RuntimeError("the quorum is closed, and no longer served")

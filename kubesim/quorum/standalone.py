@@ -1,4 +1,4 @@
-"""The environment of a quorum that is not part of a cluster."""
+"""Builds the network, the etcd members and the fault injector for a ``Quorum`` that is not part of a Kubernetes ``Cluster``."""
 
 import warnings
 from collections.abc import Sequence
@@ -18,16 +18,16 @@ from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import SECOND
 from kubesim.process import Processes
 from kubesim.quorum.checks.observer import Checks
-from kubesim.quorum.environment import PLACE_SUFFIX, Environment
+from kubesim.quorum.environment import ADDRESS_SUFFIX, Environment
 
 WATCH_PROGRESS_NS = 5 * SECOND
 ELECTION_TICKS = 10
-START_ELECTIONS_MAX = 100  # election timeouts that the first election may take
+START_ELECTIONS_MAX = 100  # the first election may take this many election timeouts
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """The usual delays. A message or an fsync takes between its latency and twice that."""
+    """The delays without faults. A message or an fsync takes between its latency and twice that."""
 
     latency_ns: int
     fsync_ns: int
@@ -49,10 +49,10 @@ def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count
     etcd = EtcdCluster(
         kernel,
         network,
-        hosts=[name + PLACE_SUFFIX for name in names],
+        hosts=[name + ADDRESS_SUFFIX for name in names],
         settings=settings,
         disk=DiskProfile(timing.fsync_ns, timing.fsync_ns),
-        link=replace(link, standing=True),
+        link=replace(link, standing=True),  # messages between members are background events, which idle detection ignores
         observer=checks,
     )
     hosts = Hosts(network, link)
@@ -69,12 +69,12 @@ def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count
 
 
 def _has_started(etcd: EtcdCluster) -> bool:
-    """Whether every member knows that all have started. Until then, changes of membership are refused."""
+    """Whether every member has applied the published names of all members. Until then, membership changes may be refused."""
     return all(info.name for machine in etcd.machines.values() for info in machine.member.members.by_id.values())
 
 
 class QuorumTarget:
-    """The part of ``faults.contract.Target`` that the faults of hosts use."""
+    """What the fault injector acts on. It implements only the part of ``faults.contract.Target`` that host faults need."""
 
     def __init__(self, kernel: Kernel, hosts: Hosts) -> None:
         self.kernel = kernel
@@ -82,23 +82,23 @@ class QuorumTarget:
         self.faults = Injector(cast(Target, self))
 
     def warn(self, problem: Problem) -> None:
-        """Raise a Python warning."""
+        """Issue a Python warning."""
         warnings.warn(str(problem), stacklevel=2)
 
     def hosts(self) -> Sequence[str]:
-        """The hosts of the members and the clients."""
+        """Return the names of the members' and the clients' hosts."""
         return list(self._hosts)
 
     def host(self, name: str) -> Host:
-        """One of them."""
+        """Return the host with this name."""
         return self._hosts[name]
 
     def crash(self, component: str, host: str) -> End:
-        """Kill a host's process; the end starts it again if the host is up."""
+        """Kill a host's process. Return a function that ends the fault, which restarts the process if the host is up."""
         return self._hosts.states.kill(host, component)
 
     def slow_disk(self, host: str, latency_ns: int) -> End:
-        """Set a member's fsync latency; return the undo."""
+        """Set a member's fsync latency. Return a function that ends the fault."""
         process = self._hosts[host].processes.get("etcd")
         if process is None or process.member is None:
             raise ScenarioError(f'host: "{host}": there is no etcd on it')

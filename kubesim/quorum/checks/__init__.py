@@ -1,4 +1,5 @@
-"""What ``Quorum.check`` verifies: Raft's invariants, the members against a reference state, and the clients' history against both.
+"""The checks behind ``Quorum.check``.
 
-``observer`` ties them to the members. docs/reference/rules.md lists the rules.
+They verify Raft's invariants, compare each member with a reference state that executes the committed log, and verify the clients' history
+against that reference. ``observer`` connects the checks to the members. docs/reference/rules.md lists the rules.
 """

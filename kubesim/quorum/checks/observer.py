@@ -1,4 +1,8 @@
-"""The observer that checks a quorum's members while they run."""
+"""Observers that check a quorum's members while they run. Each member calls the hooks of ``etcd.member.Observer`` on them.
+
+The members are compared with a ``Reference``, a separate state that executes each committed entry once. A violation is a ``Broken`` error
+with a rule code, such as S2, that ``rules.py`` names.
+"""
 
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -10,11 +14,11 @@ from kubesim.quorum.checks.raft_rules import RaftRules, check_logs
 from kubesim.quorum.checks.reference import Reference
 from kubesim.quorum.checks.rules import Broken
 
-COMPARED_EVERY = 8  # entries between two comparisons of whole states, in StepChecks
+COMPARED_EVERY = 8  # StepChecks compares a member's whole state with the reference once per this many entries
 
 
 class Checks:
-    """Compares each applied entry with the reference, and each new leader with those before. ``check`` reports the first violation."""
+    """Compares each applied entry with the reference, and checks that no term has two leaders. ``check`` raises the first violation."""
 
     def __init__(self, reference: Reference | None = None) -> None:
         self.reference = reference or Reference()
@@ -24,8 +28,8 @@ class Checks:
 
     @classmethod
     def attached_to(cls, etcd: EtcdCluster) -> "Checks":
-        """Observe members that run already, from their present state on."""
-        members = [etcd.member(place) for place in etcd.hosts]
+        """Return checks that observe an already running cluster, starting from its current state."""
+        members = [etcd.member(address) for address in etcd.hosts]
         checks = cls(Reference(max(members, key=lambda member: member.applied_index)))
         etcd.observer = checks
         for member in members:
@@ -34,27 +38,29 @@ class Checks:
         return checks
 
     def started(self, member: Member) -> None:
-        """Follow a new member's changes of role."""
+        """Subscribe to a member's changes of role, when it starts for the first time."""
         if member.member_id not in self.members:
             self.members[member.member_id] = member
-            member.on_leader.append(self._role_listener(member))
+            member.on_leader.append(self._leader_checker(member))
 
-    def _role_listener(self, member: Member) -> Callable[[], None]:
-        def listen() -> None:
+    def _leader_checker(self, member: Member) -> Callable[[], None]:
+        """Check now that the member is not a second leader of its term, and return a function that repeats this check."""
+
+        def check_leader() -> None:
             if member.is_leader:
                 term = member.node.raft.term
                 leader = self._leaders.setdefault(term, member.name)
                 if leader != member.name:
                     self._report(Broken("S2", f"{leader} and {member.name} lead term {term}"))
 
-        listen()
-        return listen
+        check_leader()
+        return check_leader
 
-    def applied(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
+    def applied(self, member: Member, entry: Entry, response: Any, error: Exception | None) -> None:
         """Compare the member with the reference."""
         if self._violation is None:
             try:
-                self.reference.applied(member, entry, answer if error is None else error)
+                self.reference.applied(member, entry, response if error is None else error)
             except Broken as violation:
                 self._report(violation)
 
@@ -99,13 +105,13 @@ class StepChecks(Checks):
         self.raft.started(member)
         self.reference.compare_saved(member)
 
-    def applied(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
+    def applied(self, member: Member, entry: Entry, response: Any, error: Exception | None) -> None:
         """Check that the entry is committed, and compare the member with the reference."""
         self.raft.applied(member, entry)
-        super().applied(member, entry, answer, error)
+        super().applied(member, entry, response, error)
 
     def sending(self, member: Member, message: Message) -> None:
-        """Check that what the message promises is durable."""
+        """Check that the term, vote or entries that the message vouches for are already durable."""
         self.raft.sending(member, message)
 
     def stepped(self, member: Member) -> None:

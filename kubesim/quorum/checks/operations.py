@@ -1,4 +1,8 @@
-"""One recorded call of a client, and how it is shown."""
+"""``Operation``, one client call in a quorum's recorded history, and helpers that classify and describe requests.
+
+Requests are the tuples of ``etcd/requests.py``. The extra kind ``("barrier",)`` stands for a linearizable read by a real client, of which
+only the revision is recorded.
+"""
 
 from dataclasses import dataclass
 from typing import Any
@@ -12,7 +16,7 @@ from kubesim.etcd.unavailable import ClusterError
 from kubesim.kernel.time import SECOND
 
 REVISION_IS_RESPONSE = ("put", "put_if", "delete_if", "revoke")
-SHOWN_MAX = 3  # key-values of a range
+RECORDS_SHOWN_MAX = 3  # the most key-values that are printed for a range
 BYTES_SHOWN_MAX = 40
 
 
@@ -24,8 +28,8 @@ class Operation:
         client: The client's name.
         request: etcd's request, as a tuple.
         called_ns: The virtual nanoseconds from the start to the call.
-        returned_ns: The same for the response; None while there is none.
-        revision: The store's revision according to the response; 0 if it does not say.
+        returned_ns: The virtual nanoseconds from the start to the response, or None until it arrives.
+        revision: The store's revision in the response, or 0 if the response has none.
     """
 
     client: str
@@ -48,9 +52,10 @@ class Operation:
             return "unknown" if self.error is None else f"unknown ({self.error})"
         if self.error is not None:
             return f"error ({self.error})"
-        kind, at = self.request[0], f"revision {self.revision}"
+        kind = self.request[0]
+        at = f"revision {self.revision}"
         if kind == "range":
-            return f"{_shown_records(self.response.kvs)} at {at}"
+            return f"{_format_records(self.response.kvs)} at {at}"
         if kind == "delete_range":
             return f"{self.response.deleted} deleted at {at}"
         if kind == "txn":
@@ -59,16 +64,16 @@ class Operation:
 
     @property
     def is_unknown(self) -> bool:
-        """Whether the client has not learned if it took effect."""
+        """Whether the client cannot know if the operation took effect."""
         return self.returned_ns is None or (isinstance(self.error, ClusterError) and self.error.is_unknown)
 
     @property
     def is_read(self) -> bool:
-        """Whether it is served without an entry in the log."""
+        """Whether the operation is a read, which is served without an entry in the Raft log."""
         return is_read(self.request)
 
     def touches(self, other: "Operation") -> bool:
-        """Whether the two have a key in common."""
+        """Whether this operation and ``other`` have a key in common."""
         return any(_overlap(mine, theirs) for mine in _spans(self.request) for theirs in _spans(other.request))
 
 
@@ -78,7 +83,7 @@ def is_read(request: Request) -> bool:
 
 
 def revision_of(request: Request, response: Any) -> int:
-    """The store's revision according to a response; 0 if it does not say."""
+    """Return the store's revision in a response, or 0 if the response has none."""
     kind = request[0]
     if kind in REVISION_IS_RESPONSE or kind == "barrier":
         return int(response)
@@ -88,38 +93,39 @@ def revision_of(request: Request, response: Any) -> int:
 
 
 def describe(request: Request) -> str:
-    """A request in a few words."""
+    """Return a short description of a request, for messages."""
     kind, arguments = request[0], request[1:]
     if kind == "put":
-        return f"put {_shown(request[1])} = {_shown(request[2])}"
+        return f"put {_format_value(request[1])} = {_format_value(request[2])}"
     if kind == "range":
         at = f" at revision {request[3]}" if len(request) > 3 and request[3] > 0 else ""
-        return f"{'get' if request[2] is None else 'range'} {_shown_span(request[1], request[2])}{at}"
+        return f"{'get' if request[2] is None else 'range'} {_format_span(request[1], request[2])}{at}"
     if kind == "delete_range":
-        return f"delete {_shown_span(request[1], request[2])}"
+        return f"delete {_format_span(request[1], request[2])}"
     if kind == "txn":
-        return f"txn on {', '.join(dict.fromkeys(_shown_span(*span) for span in _spans(request))) or 'no key'}"
+        return f"txn on {', '.join(dict.fromkeys(_format_span(*span) for span in _spans(request))) or 'no key'}"
     if kind == "api":
-        return " ".join(f"{name} {_shown(part.get('key', ''))}".strip() for name, part in request[1].items() if name != "header")
-    return "read" if kind == "barrier" else " ".join([kind, *map(_shown, arguments)])
+        fields = request[1].items()
+        return " ".join(f"{name} {_format_value(message.get('key', ''))}".strip() for name, message in fields if name != "header")
+    return "read" if kind == "barrier" else " ".join([kind, *map(_format_value, arguments)])
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if not isinstance(value, bytes):
         return "an object" if isinstance(value, dict) else str(value)
     return repr(value[:BYTES_SHOWN_MAX])[1:] + ("..." if len(value) > BYTES_SHOWN_MAX else "")
 
 
-def _shown_span(key: bytes, range_end: bytes | None) -> str:
-    return _shown(key) if range_end is None else f"[{_shown(key)}, {_shown(range_end)})"
+def _format_span(key: bytes, range_end: bytes | None) -> str:
+    return _format_value(key) if range_end is None else f"[{_format_value(key)}, {_format_value(range_end)})"
 
 
-def _shown_records(records: list[KeyValue]) -> str:
-    shown = [f"{_shown(record.key)} = {_shown(record.value)}" for record in records[:SHOWN_MAX]]
-    return ", ".join([*shown, "..."] if len(records) > SHOWN_MAX else shown) or "nothing"
+def _format_records(records: list[KeyValue]) -> str:
+    shown = [f"{_format_value(record.key)} = {_format_value(record.value)}" for record in records[:RECORDS_SHOWN_MAX]]
+    return ", ".join([*shown, "..."] if len(records) > RECORDS_SHOWN_MAX else shown) or "nothing"
 
 
-Span = tuple[bytes, bytes | None]
+Span = tuple[bytes, bytes | None]  # (key, range_end); a range_end of None means a single key, and b"\0" means no end
 
 
 def _spans(request: Request) -> list[Span]:
@@ -144,5 +150,7 @@ def _txn_spans(txn: TxnRequest) -> list[Span]:
 
 
 def _overlap(one: Span, other: Span) -> bool:
-    first, second = sorted((one, other), key=lambda span: span[0])
-    return first[0] == second[0] or (first[1] is not None and (first[1] == b"\0" or second[0] < first[1]))
+    (first_key, first_end), (second_key, _) = sorted((one, other), key=lambda span: span[0])
+    if first_key == second_key:
+        return True
+    return first_end is not None and (first_end == b"\0" or second_key < first_end)

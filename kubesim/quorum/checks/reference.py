@@ -1,6 +1,7 @@
-"""What every member's state must be: one plain state that executes the committed entries, once each and in order.
+"""The reference that a quorum's members are compared with: a separate etcd state that executes each committed entry once, in order.
 
-An entry is executed here when the first member applies it. Each member's response and revision after it must equal the reference's.
+An entry is executed here when the first member applies it. Each member's response, and its revision afterwards, must equal the reference's.
+A difference raises ``Broken`` with a rule code, such as K1, that ``rules.py`` names.
 """
 
 from typing import Any, NamedTuple
@@ -18,49 +19,49 @@ from kubesim.quorum.checks.rules import Broken, require
 SCALARS = frozenset((int, bool, bytes, str, type(None)))
 
 
-def plain(record: KeyValue | None) -> tuple[Any, ...] | None:
+def comparable_record(record: KeyValue | None) -> tuple[Any, ...] | None:
     """Return a record as a tuple that compares by content."""
     if record is None:
         return None
     return (record.key, record.value, record.create_revision, record.mod_revision, record.sub, record.version, record.lease)
 
 
-def plain_state(state: State) -> tuple[Any, ...]:
+def comparable_state(state: State) -> tuple[Any, ...]:
     """Return the keys, their history and the leases of a state as tuples."""
     dump = state.dump()
-    return (dump.revision, dump.compact_revision, tuple(plain(record) for record in dump.records), tuple(dump.leases))
+    return (dump.revision, dump.compact_revision, tuple(comparable_record(record) for record in dump.records), tuple(dump.leases))
 
 
-def plain_response(response: Any) -> Any:
+def comparable_response(response: Any) -> Any:
     """Return a response or an error in a form that compares by content."""
     if type(response) in SCALARS:
         return response
     if isinstance(response, KeyValue):
-        return plain(response)
+        return comparable_record(response)
     if isinstance(response, RangeResult | RangeResponse):
-        return response.revision, response.count, plain_response(response.kvs)
+        return response.revision, response.count, comparable_response(response.kvs)
     if isinstance(response, list | tuple):
-        return [plain_response(part) for part in response]
+        return [comparable_response(item) for item in response]
     if isinstance(response, dict):
-        return {name: plain_response(part) for name, part in response.items()}
+        return {name: comparable_response(item) for name, item in response.items()}
     if isinstance(response, DeleteResult):
-        return response.revision, plain_response(response.previous)
+        return response.revision, comparable_response(response.previous)
     return type(response).__name__ if isinstance(response, Exception) else response
 
 
-class Applied(NamedTuple):
-    """A committed entry: its request (None for an entry of Raft's own), the response, and the store's revisions after it."""
+class AppliedEntry(NamedTuple):
+    """A committed entry as the reference executed it. ``request`` is None for an entry that is not a client's request."""
 
     term: int
     request: Request | None
     response: Any
-    revision: int
+    revision: int  # the store's revision after the entry
     compact_revision: int
-    has_changed: bool
+    has_changed: bool  # whether the entry created a revision
 
 
 class Reference:
-    """The reference state, starting from that of ``member`` or empty.
+    """The reference state. It starts as a copy of the state of ``member``, or empty if no member is given.
 
     With ``compared_every``, members' whole states are also compared at each entry whose index is a multiple of it.
 
@@ -72,10 +73,10 @@ class Reference:
     def __init__(self, member: Member | None = None, compared_every: int = 0) -> None:
         self.state = State()
         self.history = RevisionStore()
-        self.log: list[Applied] = []
+        self.log: list[AppliedEntry] = []
         self._start_index = 0
         self._compared_every = compared_every
-        self._whole: dict[int, tuple[Any, ...]] = {}  # by index
+        self._saved_states: dict[int, tuple[Any, ...]] = {}  # entry index -> the comparable state after that entry
         if member is not None:
             dump = member.state.dump()
             self.state.load(dump, 0)
@@ -99,8 +100,9 @@ class Reference:
         expected, store = self.log[position], member.state.store
         if entry.term != expected.term:
             raise Broken("S1", f"{member.name} applies entry {entry.index} of term {entry.term}, not of term {expected.term}")
-        if expected.request is not None and plain_response(outcome) != expected.response:
-            text = f"{member.name} responds {plain_response(outcome)} to entry {entry.index} {expected.request}, not {expected.response}"
+        if expected.request is not None and comparable_response(outcome) != expected.response:
+            response = comparable_response(outcome)
+            text = f"{member.name} responds {response} to entry {entry.index} {expected.request}, not {expected.response}"
             raise Broken("K1", text)
         if store.revision != expected.revision:
             raise Broken("K2", f"{member.name} is at revision {store.revision} after entry {entry.index}, not {expected.revision}")
@@ -123,17 +125,19 @@ class Reference:
         has_changed = store.revision != before
         if has_changed:
             self.history.follow(store.changes(before))
-        self.log.append(Applied(entry.term, request, plain_response(response), store.revision, store.compact_revision, has_changed))
+        comparable = comparable_response(response)
+        self.log.append(AppliedEntry(entry.term, request, comparable, store.revision, store.compact_revision, has_changed))
         if self._compared_every and entry.index % self._compared_every == 0:
-            self._whole[entry.index] = plain_state(self.state)
+            self._saved_states[entry.index] = comparable_state(self.state)
 
     def compare_saved(self, member: Member) -> None:
-        """Compare a member's whole state, if the reference has saved its own at that entry."""
-        whole = self._whole.get(member.applied_index)
-        if whole is not None and plain_state(member.state) != whole:
+        """Compare a member's whole state with the reference's at the member's applied index, if that state was saved."""
+        saved_state = self._saved_states.get(member.applied_index)
+        if saved_state is not None and comparable_state(member.state) != saved_state:
             raise Broken("K10", f"{member.name} has other keys or leases than the reference after entry {member.applied_index}")
 
     def compare_current(self, member: Member) -> None:
         """Compare the whole state of a member that must have applied every entry."""
         require(member.applied_index == self.applied_index, "K9", f"{member.name} is at {member.applied_index}, not {self.applied_index}")
-        require(plain_state(member.state) == plain_state(self.state), "K10", f"{member.name} has other keys or leases than the reference")
+        states_agree = comparable_state(member.state) == comparable_state(self.state)
+        require(states_agree, "K10", f"{member.name} has other keys or leases than the reference")

@@ -1,16 +1,19 @@
-"""What a watch has received, and the check that it is exactly the changes of its range, in order."""
+"""Records what a client's watch has received, and checks that it is exactly the changes in the watched range, in order.
+
+A violation raises ``Broken`` with a rule code, such as W7, that ``rules.py`` names.
+"""
 
 from collections.abc import Sequence
 from itertools import zip_longest
 
 from kubesim._core.store.records import Change
 from kubesim._core.store.revision_store import Compacted, RevisionStore
-from kubesim.quorum.checks.reference import plain
+from kubesim.quorum.checks.reference import comparable_record
 from kubesim.quorum.checks.rules import Broken
 
 
 class WatchRecord:
-    """The batches of one watch. ``revision`` is the one up to which it has received everything."""
+    """The batches of events that one watch has received. The watch has been reported complete up to ``revision``."""
 
     def __init__(self, key: bytes, range_end: bytes | None, start_revision: int) -> None:
         self.key = key
@@ -18,7 +21,7 @@ class WatchRecord:
         self.start_revision = start_revision
         self.revision = start_revision - 1
         self.error: Exception | None = None
-        self._batches: list[tuple[Sequence[Change], int]] = []
+        self._batches: list[tuple[Sequence[Change], int]] = []  # (changes, the revision up to which the batch is complete)
 
     def __str__(self) -> str:
         return f"the watch of {self.key!r} from revision {self.start_revision}"
@@ -34,34 +37,36 @@ class WatchRecord:
         self.revision = revision
 
     def ended(self, error: Exception) -> None:
-        """Record the end."""
+        """Record the error with which the watch has ended."""
         self.error = error
 
     def check(self, history: RevisionStore) -> None:
-        """Check it against a store that was never compacted. Raises Broken."""
+        """Check the received events against ``history``, a store with all changes that is never compacted. Raises Broken."""
         self._check_order()
         self._check_end()
         start = max(self.start_revision, history.compact_revision + 1)
         received = [change for changes, _ in self._batches for change in changes if change.revision >= start]
         expected = [change for change in history.changes(start - 1) if self._covers(change)]
         for change, wanted in zip_longest(received, expected):
-            if plain(change) != plain(wanted):
+            if comparable_record(change) != comparable_record(wanted):
                 raise Broken("W7", f"{self} received {change!r} in place of {wanted!r}")
-            if change.previous is not None and plain(change.previous) != plain(wanted.previous):  # None also after a compaction
+            # A missing ``previous`` is accepted, since a compaction may have dropped it.
+            if change.previous is not None and comparable_record(change.previous) != comparable_record(wanted.previous):
                 rule = "W9" if wanted.previous is None else "W8"
                 raise Broken(rule, f"{self} received {change!r} with {change.previous!r} before it, not {wanted.previous!r}")
 
     def _check_order(self) -> None:
-        before = self.start_revision - 1
+        previous_revision = self.start_revision - 1
         for changes, revision in self._batches:
-            if revision < before:
-                raise Broken("W5", f"{self} went back from revision {before} to {revision}")
+            if revision < previous_revision:
+                raise Broken("W5", f"{self} went back from revision {previous_revision} to {revision}")
             for change in changes:
-                if not before < change.revision <= revision:
-                    raise Broken("W2", f"{self} received {change!r} in the batch after revision {before} up to {revision}")
-            before = revision
+                if not previous_revision < change.revision <= revision:
+                    raise Broken("W2", f"{self} received {change!r} in the batch after revision {previous_revision} up to {revision}")
+            previous_revision = revision
 
     def _check_end(self) -> None:
+        """Check that the watch ended, if at all, only because events that it had not received were compacted."""
         if self.error is None:
             return
         if not isinstance(self.error, Compacted):
