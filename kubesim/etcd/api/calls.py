@@ -1,12 +1,12 @@
 """A minimal future and task, which run the coroutines of etcd's API without an event loop.
 
-A coroutine awaits an ``Answer``, and is resumed synchronously by the call that resolves it.
+A coroutine awaits a ``Future``, and is resumed synchronously by the call that resolves it.
 
->>> future = Answer()
+>>> future = Future()
 >>> async def call():
 ...     return await future + 1
 >>> _ = start(call(), print)
->>> future.give(41)
+>>> future.resolve(41)
 42 None
 """
 

@@ -24,7 +24,7 @@ def interval_of(key: bytes, range_end: bytes | None) -> Interval:
 class RangeUnion:
     """The union of some ranges.
 
-    >>> Union([(b"a", b"b"), (b"b", b"c")]).covers((b"a", b"c"))
+    >>> RangeUnion([(b"a", b"b"), (b"b", b"c")]).covers((b"a", b"c"))
     True
     """
 
