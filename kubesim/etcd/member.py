@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any, NamedTuple, Protocol
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
-from kubesim.etcd.clock import MemberClock
 from kubesim.etcd.disk import Disk
 from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.member_process import MemberProcess
 from kubesim.etcd.membership import MemberInfo, Members
 from kubesim.etcd.raft import (
     CONF_CHANGE,
@@ -42,7 +42,7 @@ from kubesim.etcd.reads import Reads
 from kubesim.etcd.requests import execute
 from kubesim.etcd.state import State, StateDump
 from kubesim.etcd.unavailable import ProposalDropped
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.timer import Timer
 
@@ -128,14 +128,11 @@ class Observer(Protocol):
         """The member has handled a message, a tick, a disk write or a request."""
 
 
-def _do_nothing() -> None:
-    pass
-
-
-class Member:
+class Member(MemberProcess):
     """An etcd process, which can be stopped and started again from its ``disk``. ``send(host, message)`` sends over the network.
 
-    Other components of the member, such as the lease and watch handling, register their callbacks in the ``on_*`` attributes.
+    Other components of the member, such as the lease and watch handling, register their callbacks in the ``on_*`` attributes. The base
+    class provides the clock, the timers and pausing, and counts the starts in ``epoch``.
     """
 
     def __init__(
@@ -147,17 +144,13 @@ class Member:
         settings: MemberSettings | None = None,
         observer: Observer | None = None,
     ) -> None:
-        self.kernel = kernel
+        super().__init__(kernel)
         self.member_id = info.member_id
         self.name = info.name or info.host
         self.disk = disk
         self.send = send
         self.settings = settings or MemberSettings()
         self.observer = observer
-        self.clock = MemberClock(kernel)
-        self.epoch = 0  # incremented at each start; timers that were set in an earlier epoch do nothing
-        self.is_running = False
-        self.is_paused = False
         self.is_removed = False
         self.node: Node
         self.reads: Reads
@@ -172,7 +165,6 @@ class Member:
         self.on_stop: list[Callable[[bool], object]] = []  # called with ``power_lost``
         self.on_apply: dict[ProposalNumber, Callable[[Any, Exception | None], object]] = {}  # called once with (response, error)
         self.on_message: dict[str, Callable[..., object]] = {}  # handlers of non-Raft messages, by the tuple's first field
-        self.before_fault: Callable[[], object] = _do_nothing  # called before a start, stop, pause or resume
         self.wake: Callable[[], object] | None = None  # set by ``suspend_ticks``; called before Raft gets any input
 
         # If this is set, input is batched instead of handled at once. Calling it schedules one call of ``end_turn``.
@@ -180,7 +172,6 @@ class Member:
         self.merges_messages = False  # whether consecutive appends, and consecutive acknowledgements, are sent as one
         self._batched_proposals: list[Entry] = []  # proposed together by ``end_turn``
         self._random = kernel.rng(f"etcd/{self.name}/election")
-        self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # (function, arguments) queued during a pause
         self._is_writing = False  # whether a Ready is being handled or waits for its fsync
         self._pending_ready: tuple[Ready, bool]  # that Ready, and whether the member was the leader when it got the Ready
         self._is_processing = False  # whether ``_process_readys`` is running
@@ -258,55 +249,6 @@ class Member:
         self.disk.crash(power_lost)
         for listener in self.on_stop:
             listener(power_lost)
-
-    def pause(self) -> None:
-        """Freeze, as by SIGSTOP. Messages and timers are queued."""
-        self.before_fault()
-        self.is_paused = self.is_running
-
-    def resume(self) -> None:
-        """Undo ``pause``, and handle what was queued."""
-        if not self.is_paused:
-            return
-        self.before_fault()
-        self.is_paused = False
-        backlog, self._backlog = self._backlog, []
-        for position, (function, arguments) in enumerate(backlog):
-            function(*arguments)
-            if not self.is_running or self.is_paused:
-                self._backlog = backlog[position + 1 :] + self._backlog
-                return
-
-    # -- timers
-
-    def after(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Schedule ``call_in_process`` after an interval of the member's clock. Return a handle for ``cancel``."""
-        return self.kernel.after(self.clock.delay_ns(interval_ns), self._call_in_epoch, self.epoch, function, arguments)
-
-    def after_standing(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Like ``after``, but with a background timer, which does not keep the simulation from being idle."""
-        delay_ns = self.clock.delay_ns(interval_ns)
-        return self.kernel.after(delay_ns, self._call_in_epoch, self.epoch, function, arguments, priority=PRIORITY_STANDING)
-
-    def start_timer(self, timer: Timer, interval_ns: int, function: Callable[..., object], *arguments: Any) -> None:
-        """Like ``after_standing``, with a timer that can be suspended."""
-        timer.start(self.clock.delay_ns(interval_ns), self._call_in_epoch, self.epoch, function, arguments)
-
-    def cancel(self, handle: int) -> None:
-        """Cancel a call of ``after`` or ``after_standing``."""
-        self.kernel.cancel(handle)
-
-    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Call a function now if the process runs. Queue the call if the process is paused, and drop it if the process has stopped."""
-        self._call_in_epoch(self.epoch, function, arguments)
-
-    def _call_in_epoch(self, epoch: int, function: Callable[..., object], arguments: tuple[Any, ...]) -> None:
-        if epoch != self.epoch or not self.is_running:
-            return
-        if self.is_paused:
-            self._backlog.append((function, arguments))
-        else:
-            function(*arguments)
 
     # -- ticks
 
