@@ -1,3 +1,5 @@
+"""Type stubs for the event queue of a simulation. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Callable
 from typing import Any, Self
 

@@ -1,8 +1,8 @@
-"""The event queue of a simulation.
+"""The event queue of a simulation. An event is a function call that is scheduled for a virtual time.
 
 Events run in the order of ``(time_ns, priority, sequence)``. Sequence numbers follow the order of insertion, so no two events are equal.
-The queue has no clock: its caller decides up to which time events are due. An event with a priority of at least PRIORITY_STANDING is a
-background event, which idle detection ignores.
+The queue reads no clock: its caller decides up to which time events are due. An event with a priority of at least ``PRIORITY_STANDING``
+is a background event, such as a periodic timer. A simulation in which only background events are left counts as idle.
 
 The queue is a 4-ary heap of C records that point into a table of slots. Callbacks and their arguments are in a Python list, so that the
 garbage collector finds cycles through them. Cancelling frees the slot at once and leaves a stale heap entry, which is dropped when it
@@ -31,29 +31,29 @@ cdef extern from *:
     uint64_t kubesim_scramble(uint64_t value) noexcept nogil
 
 cdef enum:
-    SLOT_BITS = 24
-    ARITY_SHIFT = 2
+    SLOT_BITS = 24              # a handle is sequence << SLOT_BITS | slot
+    ARITY_SHIFT = 2             # a heap node has 1 << ARITY_SHIFT children
     CANCELLED_MIN = 64          # fewer stale entries are not worth a rebuild
-    STANDING = 1000             # the lowest priority of a background event
-    SIGNAL_INTERVAL = 1024      # events between two checks for signals, which callbacks written in C never make
+    BACKGROUND_PRIORITY_MIN = 1000
+    SIGNAL_INTERVAL = 1024      # check for signals (Ctrl-C) after this many events, because compiled callbacks never check
 
 cdef uint64_t SLOT_MASK = (<uint64_t>1 << SLOT_BITS) - 1
 cdef uint64_t SEQUENCE_MAX = (<uint64_t>1 << (63 - SLOT_BITS)) - 1
 cdef uint64_t FREE_END = UINT64_MAX
 
 PENDING_MAX = 1 << SLOT_BITS    # events pending at one time
-PRIORITY_STANDING = STANDING
+PRIORITY_STANDING = BACKGROUND_PRIORITY_MIN
 TIME_NS_MAX = INT64_MAX
 
 
 cdef inline int64_t nanoseconds(object value) except? -1:
-    # Cython's own conversion would silently truncate a float.
+    # Convert an integer, saturating at 64 bits. A float raises TypeError, whereas Cython's conversion would silently truncate it.
     cdef int overflow = 0
     cdef int64_t result = PyLong_AsLongLongAndOverflow(value if PyLong_CheckExact(value) else PyNumber_Index(value), &overflow)
     return overflow * INT64_MAX if overflow else result
 
 
-cdef inline bint before(Entry* a, Entry* b) noexcept nogil:
+cdef inline bint runs_before(Entry* a, Entry* b) noexcept nogil:
     if a.time_ns != b.time_ns:
         return a.time_ns < b.time_ns
     if a.priority != b.priority:
@@ -66,7 +66,7 @@ cdef inline void sift_up(Entry* heap, size_t index) noexcept nogil:
     cdef size_t parent
     while index > 0:
         parent = (index - 1) >> ARITY_SHIFT
-        if not before(&moving, &heap[parent]):
+        if not runs_before(&moving, &heap[parent]):
             break
         heap[index] = heap[parent]
         index = parent
@@ -84,103 +84,103 @@ cdef inline void sift_down(Entry* heap, size_t count, size_t index) noexcept nog
         best = child
         child += 1
         while child < last:
-            if before(&heap[child], &heap[best]):
+            if runs_before(&heap[child], &heap[best]):
                 best = child
             child += 1
-        if not before(&heap[best], &moving):
+        if not runs_before(&heap[best], &moving):
             break
         heap[index] = heap[best]
         index = best
     heap[index] = moving
 
 
-cdef inline uint64_t tie_of(Agenda agenda, uint64_t sequence) noexcept:
-    return sequence if agenda.scramble == 0 else kubesim_scramble(sequence ^ kubesim_scramble(agenda.scramble))
+cdef inline uint64_t tie_of(Agenda queue, uint64_t sequence) noexcept:
+    return sequence if queue.shuffle_seed == 0 else kubesim_scramble(sequence ^ kubesim_scramble(queue.shuffle_seed))
 
 
-cdef inline bint is_live(Agenda agenda, Entry* entry) noexcept:
-    cdef uint64_t sequence = agenda.slots[entry.slot].sequence
-    return sequence != 0 and tie_of(agenda, sequence) == entry.tie
+cdef inline bint is_live(Agenda queue, Entry* entry) noexcept:
+    cdef uint64_t sequence = queue.slots[entry.slot].sequence
+    return sequence != 0 and tie_of(queue, sequence) == entry.tie
 
 
-cdef inline void pop(Agenda agenda) noexcept:
-    agenda.heap_count -= 1
-    if agenda.heap_count:
-        agenda.heap[0] = agenda.heap[agenda.heap_count]
-        sift_down(agenda.heap, agenda.heap_count, 0)
+cdef inline void pop(Agenda queue) noexcept:
+    queue.heap_count -= 1
+    if queue.heap_count:
+        queue.heap[0] = queue.heap[queue.heap_count]
+        sift_down(queue.heap, queue.heap_count, 0)
 
 
-cdef inline bint drop_cancelled(Agenda agenda) noexcept:
-    # Pop stale entries; False if no live one is left.
-    while agenda.heap_count and not is_live(agenda, &agenda.heap[0]):
-        pop(agenda)
-    return agenda.heap_count != 0
+cdef inline bint drop_cancelled(Agenda queue) noexcept:
+    # Pop cancelled entries from the top of the heap. Return whether a live entry is left.
+    while queue.heap_count and not is_live(queue, &queue.heap[0]):
+        pop(queue)
+    return queue.heap_count != 0
 
 
-cdef void rebuild(Agenda agenda) noexcept:
+cdef void rebuild(Agenda queue) noexcept:
     # Keep the live entries and make them a heap again, bottom up: O(n).
     cdef size_t index, kept = 0
-    for index in range(agenda.heap_count):
-        if is_live(agenda, &agenda.heap[index]):
-            agenda.heap[kept] = agenda.heap[index]
+    for index in range(queue.heap_count):
+        if is_live(queue, &queue.heap[index]):
+            queue.heap[kept] = queue.heap[index]
             kept += 1
-    agenda.heap_count = kept
+    queue.heap_count = kept
     if kept > 1:
         index = ((kept - 2) >> ARITY_SHIFT) + 1
         while index:
             index -= 1
-            sift_down(agenda.heap, kept, index)
+            sift_down(queue.heap, kept, index)
 
 
-cdef inline int release(Agenda agenda, uint64_t index) except -1:
-    # Empty a slot. The caller holds the references of its call: dropping the last one here could run any code.
-    agenda.standing_count -= <int64_t>agenda.slots[index].next_free
-    agenda.slots[index].sequence = 0
-    agenda.slots[index].next_free = agenda.free_head
-    agenda.free_head = index
-    agenda.pending_count -= 1
-    agenda.calls[2 * index] = None
-    agenda.calls[2 * index + 1] = None
+cdef inline int release_slot(Agenda queue, uint64_t index) except -1:
+    # Free a slot. The caller must keep references to its function and arguments, because deallocating them here could run any code.
+    queue.standing_count -= <int64_t>queue.slots[index].next_free
+    queue.slots[index].sequence = 0
+    queue.slots[index].next_free = queue.free_head
+    queue.free_head = index
+    queue.pending_count -= 1
+    queue.calls[2 * index] = None
+    queue.calls[2 * index + 1] = None
     return 0
 
 
-cdef int grow_heap(Agenda agenda) except -1:
-    cdef size_t capacity = 2 * agenda.heap_capacity if agenda.heap_capacity else 64
-    cdef void* memory = PyMem_Realloc(agenda.heap, capacity * sizeof(Entry))
+cdef int grow_heap(Agenda queue) except -1:
+    cdef size_t capacity = 2 * queue.heap_capacity if queue.heap_capacity else 64
+    cdef void* memory = PyMem_Realloc(queue.heap, capacity * sizeof(Entry))
     if memory == NULL:
         raise MemoryError(f"no memory for {capacity} events")
-    agenda.heap = <Entry*>memory
-    agenda.heap_capacity = capacity
+    queue.heap = <Entry*>memory
+    queue.heap_capacity = capacity
     return 0
 
 
-cdef int grow_slots(Agenda agenda) except -1:
-    cdef size_t capacity = 2 * agenda.slot_capacity if agenda.slot_capacity else 64
+cdef int grow_slots(Agenda queue) except -1:
+    cdef size_t capacity = 2 * queue.slot_capacity if queue.slot_capacity else 64
     cdef void* memory
-    if agenda.slot_capacity > SLOT_MASK:
-        raise OverflowError(f"{agenda.pending_count} events are pending; expected at most {PENDING_MAX}")
-    memory = PyMem_Realloc(agenda.slots, capacity * sizeof(Slot))
+    if queue.slot_capacity > SLOT_MASK:
+        raise OverflowError(f"{queue.pending_count} events are pending; expected at most {PENDING_MAX}")
+    memory = PyMem_Realloc(queue.slots, capacity * sizeof(Slot))
     if memory == NULL:
         raise MemoryError(f"no memory for {capacity} events")
-    agenda.slots = <Slot*>memory
-    agenda.slot_capacity = capacity
+    queue.slots = <Slot*>memory
+    queue.slot_capacity = capacity
     return 0
 
 
-cdef inline int64_t take_slot(Agenda agenda, object function, tuple arguments) except -1:
+cdef inline int64_t take_slot(Agenda queue, object function, tuple arguments) except -1:
     # Put a call into a free slot, or into a new one.
-    cdef uint64_t index = agenda.free_head
+    cdef uint64_t index = queue.free_head
     if index != FREE_END:
-        agenda.free_head = agenda.slots[index].next_free
-        agenda.calls[2 * index] = function
-        agenda.calls[2 * index + 1] = arguments
+        queue.free_head = queue.slots[index].next_free
+        queue.calls[2 * index] = function
+        queue.calls[2 * index + 1] = arguments
         return <int64_t>index
-    index = agenda.slot_count
-    if index == agenda.slot_capacity:
-        grow_slots(agenda)
-    agenda.calls.append(function)
-    agenda.calls.append(arguments)
-    agenda.slot_count += 1
+    index = queue.slot_count
+    if index == queue.slot_capacity:
+        grow_slots(queue)
+    queue.calls.append(function)
+    queue.calls.append(arguments)
+    queue.slot_count += 1
     return <int64_t>index
 
 
@@ -190,14 +190,14 @@ cdef class Agenda:
     ``start_ns`` is the first ``now_ns``. With a ``shuffle_seed`` other than 0, events of equal time and priority run in an order drawn from
     that seed, and not in the order of insertion.
 
-    >>> agenda = Agenda()
-    >>> handle = agenda.schedule(10, 0, print, ("ten",))
-    >>> agenda.next_time()
+    >>> queue = EventQueue()
+    >>> handle = queue.schedule(10, 0, print, ("ten",))
+    >>> queue.next_time()
     10
-    >>> agenda.run_due(20)
+    >>> queue.run_due(20)
     ten
     1
-    >>> agenda.now_ns, agenda.pending_count, agenda.cancel(handle)
+    >>> queue.now_ns, queue.pending_count, queue.cancel(handle)
     (20, 0, False)
     """
 
@@ -206,7 +206,7 @@ cdef class Agenda:
             raise ValueError(f"start_ns is {start_ns}; expected a time of at least 0")
         self.calls = []
         self.free_head = FREE_END
-        self.scramble = shuffle_seed
+        self.shuffle_seed = shuffle_seed
         self.now_ns = start_ns
 
     def __dealloc__(self):
@@ -216,10 +216,11 @@ cdef class Agenda:
     # -- schedule and cancel
 
     def schedule(self, time_ns, int32_t priority, function, tuple arguments not None):
-        """Call ``function(*arguments)`` at ``time_ns``; lower priorities first among equal times. Returns a handle above 0. O(log n).
+        """Schedule ``function(*arguments)`` for ``time_ns``, and return a positive handle for ``cancel``. O(log n).
 
-        A time in the past means now, as with Go's timers. Raises TypeError for what cannot be called and for a time that is no integer,
-        OverflowError beyond PENDING_MAX. A time beyond 64 bits, such as a deadline of centuries, becomes TIME_NS_MAX.
+        Among events of equal time, lower priorities run first. A time in the past means now, as with Go's timers. A time beyond 64 bits,
+        such as a deadline of centuries, becomes TIME_NS_MAX. Raises TypeError if ``function`` is not callable or the time is not an
+        integer, and OverflowError if more than PENDING_MAX events would be pending.
         """
         return self.insert(nanoseconds(time_ns), priority, function, arguments)
 
@@ -250,8 +251,8 @@ cdef class Agenda:
         index = <uint64_t>take_slot(self, function, arguments)
         self.sequence += 1
         self.slots[index].sequence = self.sequence
-        self.slots[index].next_free = 1 if priority >= STANDING else 0
-        self.standing_count += priority >= STANDING
+        self.slots[index].next_free = 1 if priority >= BACKGROUND_PRIORITY_MIN else 0
+        self.standing_count += priority >= BACKGROUND_PRIORITY_MIN
         entry = &self.heap[self.heap_count]
         entry.time_ns = time_ns if time_ns > self.now_ns else self.now_ns
         entry.tie = tie_of(self, self.sequence)
@@ -268,10 +269,10 @@ cdef class Agenda:
         cdef uint64_t sequence = <uint64_t>handle >> SLOT_BITS
         if handle <= 0 or sequence == 0 or index >= self.slot_count or self.slots[index].sequence != sequence:
             return False
-        # Held until the queue is consistent again: dropping the last reference can run code that uses the queue.
+        # These locals keep the call alive until the queue is consistent again: deallocating it can run code that uses the queue.
         function = self.calls[2 * index]
         arguments = self.calls[2 * index + 1]
-        release(self, index)
+        release_slot(self, index)
         self.cancelled_count += 1
         if <int64_t>self.heap_count > 2 * self.pending_count + CANCELLED_MIN:
             rebuild(self)
@@ -284,11 +285,11 @@ cdef class Agenda:
         return self.heap[0].time_ns if drop_cancelled(self) else -1
 
     def run_due(self, time_ns, int64_t event_max=-1):
-        """Dispatch everything due until ``time_ns``, also what is scheduled meanwhile, and move ``now_ns`` there.
+        """Run all events that are due by ``time_ns``, including those scheduled meanwhile, and advance ``now_ns`` to that time.
 
-        Every call sees its own time as ``now_ns``. Stops after ``event_max`` calls (-1: no limit) or when ``stop()`` was called, and
-        leaves ``now_ns`` at the last call then. Returns the number dispatched. An exception of a call propagates: that call counts as
-        dispatched, and all others stay as they were.
+        During a call, ``now_ns`` is the time of its event. The method returns early after ``event_max`` events (-1: no limit) or after
+        ``stop()``; if due events remain, ``now_ns`` stays at the last event. Returns the number of events that ran. If a call raises, the
+        exception propagates, that event counts as dispatched, and the other events stay pending.
         """
         cdef int64_t until_ns = nanoseconds(time_ns)
         cdef int64_t count = self.dispatch(until_ns, event_max, False)
@@ -297,9 +298,9 @@ cdef class Agenda:
         return count
 
     def drain(self, time_ns=INT64_MAX, int64_t event_max=-1, bint until_quiet=False):
-        """Dispatch as ``run_due`` does, but leave ``now_ns`` at the last call. Returns the number dispatched.
+        """Run events as ``run_due`` does, but leave ``now_ns`` at the time of the last event. Returns the number of events that ran.
 
-        With ``until_quiet`` it also returns at the end of an instant that leaves only background events.
+        With ``until_quiet``, also return when only background events are left and none of them is due at the current time.
         """
         return self.dispatch(nanoseconds(time_ns), event_max, until_quiet)
 
@@ -309,11 +310,11 @@ cdef class Agenda:
         return self.pending_count == self.standing_count
 
     def stop(self):
-        """Make the running ``run_due`` or ``drain`` return after the present call; without one, the next returns at once."""
+        """Make ``run_due`` or ``drain`` return after the current event. They run no more events until ``stopped()`` clears the request."""
         self.stop_requested = True
 
     def stopped(self):
-        """Return whether ``stop()`` was called since the last call of this method."""
+        """Return whether ``stop()`` was called, and clear that request."""
         cdef bint requested = self.stop_requested
         self.stop_requested = False
         return requested
@@ -333,7 +334,7 @@ cdef class Agenda:
                 function = self.calls[2 * index]
                 arguments = self.calls[2 * index + 1]
                 pop(self)
-                release(self, index)
+                release_slot(self, index)
                 self.dispatched_count += 1
                 count += 1
                 if type(function) is Wakeup:
@@ -348,17 +349,17 @@ cdef class Agenda:
 
     def check(self):
         """Verify every invariant; raises AssertionError with the state. O(n)."""
-        cdef size_t index, live = 0, free_count = 0, standing = 0
+        cdef size_t index, live = 0, free_count = 0, background = 0
         cdef uint64_t free_slot = self.free_head
         for index in range(1, self.heap_count):
-            assert not before(&self.heap[index], &self.heap[(index - 1) >> ARITY_SHIFT]), f"heap order is broken at {index}"
+            assert not runs_before(&self.heap[index], &self.heap[(index - 1) >> ARITY_SHIFT]), f"heap order is broken at {index}"
         for index in range(self.heap_count):
             if is_live(self, &self.heap[index]):
                 live += 1
-                standing += self.heap[index].priority >= STANDING
+                background += self.heap[index].priority >= BACKGROUND_PRIORITY_MIN
                 assert self.heap[index].time_ns >= self.now_ns, f"an event at {self.heap[index].time_ns} is before now, {self.now_ns}"
         assert <int64_t>live == self.pending_count, f"{live} live entries, {self.pending_count} pending"
-        assert <int64_t>standing == self.standing_count, f"{standing} standing entries, {self.standing_count} counted"
+        assert <int64_t>background == self.standing_count, f"{background} standing entries, {self.standing_count} counted"
         assert self.heap_count <= 2 * live + CANCELLED_MIN, f"{self.heap_count} entries for {live} pending events"
         assert <size_t>len(self.calls) == 2 * self.slot_count, f"{len(self.calls)} references for {self.slot_count} slots"
         while free_slot != FREE_END:
@@ -374,10 +375,10 @@ cdef class Agenda:
 cdef class Wakeup:
     """Coalesces notifications: ``function()`` is called once, ``delay_ns`` after the first of any number of ``set()`` calls.
 
-    >>> agenda = Agenda()
-    >>> wakeup = Wakeup(agenda, lambda: print("awake"))
+    >>> queue = EventQueue()
+    >>> wakeup = Wakeup(queue, lambda: print("awake"))
     >>> wakeup.set(); wakeup.set()
-    >>> agenda.drain()
+    >>> queue.drain()
     awake
     1
 
@@ -385,8 +386,9 @@ cdef class Wakeup:
     """
 
     def __init__(self, kernel, function not None, int64_t delay_ns=0, int32_t priority=0):
-        # A plain event queue is used directly. Any other kernel, such as a host's clock, is called through its methods.
-        self.agenda = <Agenda>kernel if isinstance(kernel, Agenda) and type(kernel).after is Agenda.after else None
+        # If the kernel is an event queue that does not override ``after``, insert into it directly. Any other kernel, such as the clock
+        # of a simulated host, is called through its Python methods.
+        self.queue = <Agenda>kernel if isinstance(kernel, Agenda) and type(kernel).after is Agenda.after else None
         self.after = kernel.after
         self.cancel_call = kernel.cancel
         self.handle = 0
@@ -404,13 +406,13 @@ cdef class Wakeup:
         cdef int64_t delay
         if self.handle:
             return
-        if self.agenda is None:
+        if self.queue is None:
             self.handle = self.after(self.delay_ns, self, priority=self.priority)
             return
         delay = self.delay_ns if self.delay_ns > 0 else 0
-        if delay > INT64_MAX - self.agenda.now_ns:
-            raise OverflowError(f"delay_ns is {delay}; expected at most {INT64_MAX - self.agenda.now_ns} at time {self.agenda.now_ns}")
-        self.handle = self.agenda.insert(self.agenda.now_ns + delay, self.priority, self, ())
+        if delay > INT64_MAX - self.queue.now_ns:
+            raise OverflowError(f"delay_ns is {delay}; expected at most {INT64_MAX - self.queue.now_ns} at time {self.queue.now_ns}")
+        self.handle = self.queue.insert(self.queue.now_ns + delay, self.priority, self, ())
 
     def cancel(self):
         """Cancel the pending call, if there is one."""

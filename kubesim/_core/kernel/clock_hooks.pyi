@@ -1,3 +1,5 @@
+"""Type stubs for the hooks that redirect ``time.sleep`` and the monotonic clocks. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Callable
 
 def install(sleep: Callable[[float], object], monotonic: Callable[[], object], monotonic_ns: Callable[[], object]) -> None: ...

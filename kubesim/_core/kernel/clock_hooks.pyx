@@ -1,7 +1,7 @@
-"""Redirects ``time.sleep`` and the monotonic clocks, however they were imported.
+"""Redirects ``time.sleep`` and the monotonic clocks to Python hooks, so that a user's code can run in virtual time.
 
 Assigning to ``time.sleep`` misses every ``from time import sleep`` that has run already. All those names refer to one built-in function,
-so its C function pointer is replaced instead, as time-machine does for the wall clock. That needs C; speed is not the reason.
+so its C function pointer is replaced instead, as time-machine does for the wall clock. That is why this module is compiled.
 """
 
 import time
@@ -28,39 +28,43 @@ cdef kubesim_function[FUNCTION_COUNT] originals
 cdef tuple hooks = None
 
 
-cdef object call(int index, PyObject* module, PyObject* argument):
-    cdef PyObject* real
+cdef object call_hook(int index, PyObject* module, PyObject* argument):
+    cdef PyObject* original_result
     hook = hooks[index]
     result = hook(<object>argument) if index == SLEEP else hook()
     if result is NotImplemented:
-        real = originals[index](module, argument)
-        result = <object>real
-        Py_DECREF(real)
+        original_result = originals[index](module, argument)
+        result = <object>original_result
+        Py_DECREF(original_result)
     return result
 
 
 cdef object on_sleep(PyObject* module, PyObject* seconds):
-    return call(SLEEP, module, seconds)
+    return call_hook(SLEEP, module, seconds)
 
 
 cdef object on_monotonic(PyObject* module, PyObject* unused):
-    return call(MONOTONIC, module, unused)
+    return call_hook(MONOTONIC, module, unused)
 
 
 cdef object on_monotonic_ns(PyObject* module, PyObject* unused):
-    return call(MONOTONIC_NS, module, unused)
+    return call_hook(MONOTONIC_NS, module, unused)
 
 
 cdef object on_perf_counter(PyObject* module, PyObject* unused):
-    return call(PERF_COUNTER, module, unused)
+    return call_hook(PERF_COUNTER, module, unused)
 
 
 cdef object on_perf_counter_ns(PyObject* module, PyObject* unused):
-    return call(PERF_COUNTER_NS, module, unused)
+    return call_hook(PERF_COUNTER_NS, module, unused)
 
 
 def install(sleep, monotonic, monotonic_ns):
-    """Call these in place of their namesakes, and of ``perf_counter``. One that returns NotImplemented leaves the call to the original."""
+    """Route ``time.sleep``, ``time.monotonic`` and ``time.monotonic_ns`` to the given hooks.
+
+    ``time.perf_counter`` and ``time.perf_counter_ns`` use the two monotonic hooks. If a hook returns NotImplemented, the original function
+    handles the call. Raises RuntimeError if hooks are installed already.
+    """
     global hooks
     if hooks is not None:
         raise RuntimeError("the clock hooks are installed already")

@@ -1,3 +1,5 @@
+"""Type stubs for one direction of a simulated network connection. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Callable
 from typing import Any
 
@@ -19,7 +21,7 @@ class Link:
     before_send: Callable[[], object] | None
     profile: Any
     def __init__(
-        self, agenda: Agenda, stream: Stream, counts: NetworkCounts, source: str, receive: Callable[[str, Any], object], profile: Any
+        self, queue: Agenda, stream: Stream, counts: NetworkCounts, source: str, receive: Callable[[str, Any], object], profile: Any
     ) -> None: ...
     @property
     def is_open(self) -> bool: ...

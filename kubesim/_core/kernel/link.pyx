@@ -1,4 +1,8 @@
-"""One direction of a network connection between two hosts: it delays, loses, duplicates and reorders messages.
+"""One direction of a simulated network connection between two hosts: it delays, loses, duplicates and reorders messages.
+
+``kubesim.kernel.network.Network`` creates the links, and its ``LinkProfile`` holds their settings. With a *quantum*, arrival times are
+rounded up to a multiple of ``quantum_ns``, so that messages arrive in batches. An idle sender may skip its periodic messages, such as
+heartbeats, to save simulation time; it later accounts for them with ``skip`` and ``send_backdated``.
 
 The reference implementation is in ``tests/kernel/reference_link.py``.
 """
@@ -14,7 +18,7 @@ from kubesim._core.kernel.agenda import PRIORITY_STANDING
 
 @cython.dataclasses.dataclass
 cdef class NetworkCounts:
-    """What became of the messages: sent + duplicated = delivered + lost + those in flight. Skipped heartbeats do not count."""
+    """Message counters: sent + duplicated = delivered + lost + messages in flight. Skipped messages are not counted."""
 
     cdef readonly int64_t sent
     cdef readonly int64_t duplicated
@@ -31,21 +35,21 @@ cdef class Link:
     cdef public bint can_send               # the source is up
     cdef public bint can_deliver            # the destination is up, and no cut or partition is in between
     cdef public object before_send          # called before every send, or None
-    cdef Agenda agenda
+    cdef Agenda queue
     cdef Stream stream
     cdef NetworkCounts counts
     cdef object receive
-    cdef int64_t last_arrival_ns            # of the last message that keeps its order
+    cdef int64_t last_arrival_ns            # the arrival time of the last message that is delivered in order
     cdef list batch                         # with a quantum: the messages that arrive at last_arrival_ns, or None
 
     # The LinkProfile, and its fields.
-    cdef object settings
+    cdef object current_profile
     cdef int64_t latency_ns, jitter_ns, quantum_ns
     cdef double loss, duplication, reorder
     cdef int32_t priority
 
-    def __init__(self, Agenda agenda not None, Stream stream not None, NetworkCounts counts not None, str source, receive, profile):
-        self.agenda = agenda
+    def __init__(self, Agenda queue not None, Stream stream not None, NetworkCounts counts not None, str source, receive, profile):
+        self.queue = queue
         self.stream = stream
         self.counts = counts
         self.source = source
@@ -57,11 +61,11 @@ cdef class Link:
     @property
     def profile(self):
         """The LinkProfile. A new one applies to the messages that are sent afterwards."""
-        return self.settings
+        return self.current_profile
 
     @profile.setter
     def profile(self, profile):
-        self.settings = profile
+        self.current_profile = profile
         self.latency_ns = profile.latency_ns
         self.jitter_ns = profile.jitter_ns
         self.quantum_ns = profile.quantum_ns
@@ -81,29 +85,33 @@ cdef class Link:
         if self.before_send is not None:
             self.before_send()
         self.counts.sent += 1
-        if self.happens(self.duplication):
+        if self.draw_chance(self.duplication):
             self.counts.duplicated += 1
             copy_count = 2
         for copy in range(copy_count):
-            if not (self.can_send and self.can_deliver) or self.happens(self.loss):
+            if not (self.can_send and self.can_deliver) or self.draw_chance(self.loss):
                 self.counts.lost += 1
             else:
                 self.transmit(message, copy > 0)
 
     def linger_ns(self):
         """Return how long a sender can wait without delaying the arrival of its message: up to a quantum, and 0 with jitter."""
-        cdef int64_t arrival_ns = self.agenda.now_ns + self.latency_ns
+        cdef int64_t arrival_ns = self.queue.now_ns + self.latency_ns
         return 0 if self.jitter_ns else self.round_up(arrival_ns) - arrival_ns
 
     def skip(self, uint64_t message_count):
-        """Advance the random stream as if so many messages had been sent. For an open link without loss, duplication or reordering."""
+        """Advance the random stream as if ``message_count`` messages had been sent.
+
+        The link must be open, and have no loss, duplication or reordering.
+        """
         if self.jitter_ns:
             self.stream.skip(message_count)
 
     def send_backdated(self, int64_t sent_ns, int64_t done_until_ns, message):
-        """Send a skipped message as of an earlier time, and return its time of arrival. For the same links as ``skip``.
+        """Send a skipped message as if at the earlier time ``sent_ns``, and return its arrival time.
 
-        The message is delivered only if it arrives after ``done_until_ns``. Otherwise the caller must apply its effect.
+        The message is delivered only if it arrives after ``done_until_ns``, the time up to which timers have already fired. Otherwise the
+        caller must apply its effect. The link must meet the same conditions as for ``skip``.
         """
         cdef int64_t arrival_ns = self.round_up(sent_ns + self.draw_delay())
         cdef list messages = [message]
@@ -112,11 +120,11 @@ cdef class Link:
             self.counts.sent += 1
             self.in_flight += 1
             self.batch = messages if self.quantum_ns else None
-            self.agenda.insert(arrival_ns, self.priority, self, (messages,))
+            self.queue.insert(arrival_ns, self.priority, self, (messages,))
         return arrival_ns
 
     def __call__(self, list messages):
-        """Deliver messages that are due."""
+        """Deliver messages that are due. The event queue calls this."""
         if messages is self.batch:
             self.batch = None
         self.in_flight -= len(messages)
@@ -128,8 +136,8 @@ cdef class Link:
                 self.counts.lost += 1
 
     cdef int transmit(self, object message, bint is_duplicate) except -1:
-        cdef int64_t arrival_ns = self.round_up(self.agenda.now_ns + self.draw_delay())
-        cdef bint keeps_order = not self.happens(self.reorder) and not is_duplicate
+        cdef int64_t arrival_ns = self.round_up(self.queue.now_ns + self.draw_delay())
+        cdef bint keeps_order = not self.draw_chance(self.reorder) and not is_duplicate
         cdef list messages = [message]
         self.in_flight += 1
         if keeps_order and self.quantum_ns:
@@ -139,13 +147,13 @@ cdef class Link:
             self.batch = messages
             self.last_arrival_ns = arrival_ns
         elif keeps_order:
-            # Strictly after the previous message: events of one instant lose their order when ties are shuffled.
+            # Arrive strictly after the previous message, because the event queue may shuffle events that have the same time.
             arrival_ns = max(arrival_ns, self.last_arrival_ns + 1)
             self.last_arrival_ns = arrival_ns
-        self.agenda.insert(arrival_ns, self.priority, self, (messages,))
+        self.queue.insert(arrival_ns, self.priority, self, (messages,))
         return 0
 
-    cdef bint happens(self, double probability) noexcept:
+    cdef bint draw_chance(self, double probability) noexcept:
         return probability != 0 and self.stream.draw_uniform() < probability
 
     cdef int64_t draw_delay(self) noexcept:

@@ -1,3 +1,5 @@
+"""Type stubs for the seeded random streams. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Sequence
 from typing import Any, TypeVar
 

@@ -1,6 +1,6 @@
 # cython: overflowcheck=False
-# Wrapping around at 2^64 is what these generators do; the debug build checks everything else.
-"""Seeded random streams: xoshiro256** whose state is SHA-256 of the seed and the stream's name.
+# Overflow checks are off even in the debug build, because these generators rely on wrapping around at 2^64.
+"""Seeded random streams. Each is a xoshiro256** generator whose initial state is the SHA-256 of the seed and the stream's name.
 
 The same seed and name give the same draws on any machine. That includes floats, because only the correctly rounded operations of IEEE 754
 are used: addition, subtraction, multiplication, division and square root.
@@ -32,7 +32,7 @@ cdef extern from *:
 cdef enum:
     LOG_TERMS = 12
 
-SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"     # upstream's: no vowels, nothing that looks like something else
+SUFFIX_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"     # of Kubernetes' generated names: no vowels or easily confused characters
 SUFFIX_LENGTH_MAX = 253
 
 cdef const char* ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
@@ -110,7 +110,7 @@ cdef class Stream:
         memcpy(self.state, <char*>position, sizeof(self.state))
 
     def reseed(self, seed, str name not None):
-        """Continue as a new stream of this seed and name would begin."""
+        """Reset the state to that of a new stream with this seed and name."""
         cdef bytes digest
         cdef int word
         if not isinstance(seed, int):
@@ -222,7 +222,7 @@ cdef class Stream:
         words[1] = (self.draw() & <uint64_t>0x3FFFFFFFFFFFFFFF) | <uint64_t>0x8000000000000000
 
     def suffix(self, Py_ssize_t length=5):
-        """Draw the random end of a generated name, of upstream's 27 characters (``utilrand.String``)."""
+        """Draw the random suffix of a generated name from SUFFIX_ALPHABET, as Kubernetes' ``utilrand.String`` does."""
         cdef str text
         cdef char* out
         cdef Py_ssize_t index

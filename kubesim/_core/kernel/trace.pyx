@@ -1,6 +1,6 @@
-"""The digest of a run's history. Two runs with equal digests did the same things in the same order.
+"""The digest (a running hash) of a simulation's history. Two runs with equal digests did the same things in the same order.
 
-Every write of a simulation is a record, so records are hashed at once and not kept.
+Components append records, such as one for each API write. There are too many to keep, so each record is hashed at once and dropped.
 """
 
 
@@ -22,11 +22,11 @@ cdef class Trace:
         self.append(fields)
 
     def add(self, value):
-        """Add the object that the last record is about to the digest. It must not be changed afterwards."""
+        """Hash a JSON value, such as the object that the last record refers to, into the digest. Do not modify the value afterwards."""
         self.fingerprint.add(value)
 
     cdef int append(self, tuple fields) except -1:
-        self.fingerprint.note(self.fingerprint.word_of(fields))
+        self.fingerprint.add_hash(self.fingerprint.hash_cached(fields))
         self.count += 1
         for listener in self.listeners:
             listener(fields)

@@ -1,6 +1,14 @@
-"""Raft, compiled; import it through ``kubesim.etcd.raft``. The reference implementation is in ``tests/etcd/raft/reference``.
+"""A compiled port of etcd's Raft library. Import it through ``kubesim.etcd.raft``.
 
-From the bottom up: ``messages`` and ``fields`` (values), ``quorum`` and ``progress`` (who has what), ``membership`` (configurations),
-``log``, ``reads``, ``state`` (one member's state and transitions), ``roles`` (what a message or a tick does to it), and ``node`` (the
-interface to storage and network).
+The modules, from the lowest layer to the highest:
+
+- ``messages`` defines the value types, and ``fields`` gives compiled code fast access to them.
+- ``quorum`` counts votes, and ``progress`` tracks how far each follower has replicated the log.
+- ``membership`` changes the set of voters and learners.
+- ``log`` holds the entries, and ``reads`` the pending linearizable reads.
+- ``state`` holds one member's state and its transitions.
+- ``roles`` decides what each message or tick does to that state.
+- ``node`` is the interface to the application, its storage and its network.
+
+The pure Python reference implementation is in ``tests/etcd/raft/reference``.
 """

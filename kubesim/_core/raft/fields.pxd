@@ -1,4 +1,4 @@
-# Typed access to the named tuples of messages.py.
+# Fast, typed access for compiled code to Raft's Message and Entry, which are named tuples defined in messages.py.
 from cpython.tuple cimport PyTuple_Check, PyTuple_GET_ITEM, PyTuple_GET_SIZE
 from libc.stdint cimport int64_t, uint64_t
 
@@ -59,7 +59,7 @@ cdef uint64_t total_size(object entries) except? 0
 
 
 cdef inline object entry_field(object entry, Py_ssize_t position):
-    # Entries may come from a peer, so their shape is checked before their memory is read.
+    # Entries may come from a peer, so check their type and length before the unchecked access.
     if not PyTuple_Check(entry) or PyTuple_GET_SIZE(entry) != ENTRY_FIELD_COUNT:
         raise TypeError(f"expected an Entry, got {entry!r}")
     return <object>PyTuple_GET_ITEM(entry, position)

@@ -1,1 +1,3 @@
+"""Type stubs for fast access to Raft messages. The .pyx file of the same name has the documentation."""
+
 class Incoming: ...

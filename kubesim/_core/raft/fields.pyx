@@ -36,7 +36,7 @@ cdef dict KINDS = {
 @cython.no_gc
 @cython.freelist(4)
 cdef class Incoming:
-    """A message while it is being handled."""
+    """A ``Message`` unpacked into typed fields. It exists only while the message is being handled."""
 
 
 cdef Incoming unpack(object message):
@@ -44,6 +44,7 @@ cdef Incoming unpack(object message):
     if type(message) is not Message:
         raise TypeError(f"expected a Message, got {message!r}")
     incoming.message = message
+    # The skipped fields are to, vote, reject_hint and responses.
     (incoming.type, _, incoming.sender, incoming.term, incoming.log_term, incoming.index, incoming.entries, incoming.commit,
      _, incoming.snapshot, incoming.reject, _, incoming.context, _) = <tuple>message
     if incoming.entries is None:
@@ -54,6 +55,7 @@ cdef Incoming unpack(object message):
 
 cdef object new_message(str type_, object to, object sender, int64_t term, int64_t log_term, int64_t index, tuple entries, int64_t commit,
                         object context):
+    # The constants are the defaults of vote, snapshot, reject, reject_hint and responses.
     return new_tuple(Message, (type_, to, sender, term, log_term, index, entries, commit, 0, None, False, 0, context, ()))
 
 

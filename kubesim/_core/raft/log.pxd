@@ -1,3 +1,4 @@
+# The Raft log. As in etcd's raft library, entries are "unstable" until they are durable in storage.
 from libc.stdint cimport int64_t, uint64_t
 
 
@@ -26,11 +27,11 @@ cdef class RaftLog:             # applied <= applying <= committed <= last index
     cdef int64_t unstable_in_progress           # entries below this index are being written
     cdef bint unstable_snapshot_in_progress
     cdef readonly int64_t committed
-    cdef readonly int64_t applying              # handed to the application
+    cdef readonly int64_t applying              # the last index that was handed to the application
     cdef readonly int64_t applied
-    cdef uint64_t applying_bytes
+    cdef uint64_t applying_bytes                # the size of the entries that were handed to the application and are not yet applied
     cdef uint64_t applying_bytes_max
-    cdef bint applying_paused
+    cdef bint applying_paused                   # that limit is reached, so no more entries are handed out
 
     cdef int64_t first(self) except? -1
     cdef int64_t last(self) except? -1

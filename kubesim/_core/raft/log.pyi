@@ -1,3 +1,5 @@
+"""Type stubs for the Raft log and its storage. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Sequence
 
 from kubesim._core.raft.messages import Entry, HardState, Snapshot

@@ -11,7 +11,7 @@ from kubesim._core.raft.messages import EMPTY_SNAPSHOT, NORMAL, Compacted, Entry
 
 
 cdef list limit_size(list entries, uint64_t size_max):
-    # The longest prefix of at most size_max bytes, but at least one entry.
+    # Return the longest prefix of at most size_max bytes, but at least one entry.
     cdef uint64_t total = 0
     cdef Py_ssize_t position
     for position in range(len(entries)):
@@ -94,7 +94,7 @@ cdef class MemoryStorage:
             self.replace([placeholder(snapshot.term, snapshot.index)])
 
     def start_from(self, snapshot, entries, hard_state):
-        """Load what a disk holds. Entries before the snapshot are kept for followers that are a little behind."""
+        """Load the state that was read from disk. Entries before the snapshot are kept for slightly lagging followers."""
         self.hard_state = hard_state
         self.snapshot_state = snapshot
         if entries and entries[0].index == 1:
@@ -211,7 +211,7 @@ cdef class RaftLog:
         return self.last()
 
     cdef bint maybe_append(self, int64_t index, int64_t term, tuple entries, int64_t committed) except -1:
-        # Append a leader's entries after (index, term); False if the log lacks that entry.
+        # Append a leader's entries after the entry (index, term). Return False if the log lacks that entry.
         cdef Py_ssize_t position
         if not self.match_term(index, term):
             return False
@@ -226,11 +226,11 @@ cdef class RaftLog:
 
     cdef tuple find_conflict_by_term(self, int64_t index, int64_t term):
         # The last (index, term) at or below index whose term is at most term. The term is 0 if that entry is compacted.
-        cdef int64_t own
+        cdef int64_t local_term
         while index > 0:
-            own = self.find_term(index)
-            if own <= term:
-                return index, max(own, 0)
+            local_term = self.find_term(index)
+            if local_term <= term:
+                return index, max(local_term, 0)
             index -= 1
         return 0, 0
 
@@ -240,7 +240,7 @@ cdef class RaftLog:
         return term > last_term or (term == last_term and index >= self.last())
 
     cpdef commit_to(self, int64_t index):
-        """Raise the commit index; it never falls."""
+        """Raise the commit index to ``index``. A lower index is ignored."""
         if index > self.committed:
             assert index <= self.last(), f"commit {index} after the last entry {self.last()}"
             self.committed = index
@@ -260,7 +260,7 @@ cdef class RaftLog:
         self.unstable_snapshot_in_progress = False
         return 0
 
-    # -- becoming durable
+    # -- persisting unstable entries
 
     cdef bint has_unwritten_entries(self) except -1:
         return self.unstable_in_progress < self.unstable_offset + len(self.unstable_entries)
@@ -272,7 +272,7 @@ cdef class RaftLog:
         return None if self.unstable_snapshot_in_progress else self.unstable_snapshot
 
     cdef int accept_unstable(self) except -1:
-        # Everything unstable is now being written.
+        # Mark all unstable entries and the unstable snapshot as being written.
         if self.unstable_entries:
             self.unstable_in_progress = self.unstable_offset + len(self.unstable_entries)
         if self.unstable_snapshot is not None:
@@ -280,7 +280,7 @@ cdef class RaftLog:
         return 0
 
     cpdef stable_to(self, int64_t index, int64_t term):
-        """Note that the log is durable up to this entry, unless the entry was replaced during the write: then its term differs."""
+        """Mark the log as durable up to the entry (index, term). Do nothing if that entry was replaced during the write."""
         if index < self.unstable_offset or self.find_unstable_term(index) != term:
             return
         del self.unstable_entries[: index + 1 - self.unstable_offset]
@@ -293,7 +293,7 @@ cdef class RaftLog:
             self.unstable_snapshot_in_progress = False
         return 0
 
-    # -- being applied
+    # -- applying committed entries
 
     cdef int64_t appliable_max(self, bint allow_unstable) noexcept:
         return self.committed if allow_unstable else min(self.committed, self.unstable_offset - 1)

@@ -1,8 +1,8 @@
-"""Configurations and how they change: simple (one voter at a time) or through a joint configuration.
+"""Raft membership: the configuration of voters and learners, and its changes.
 
-``Tracker`` is a configuration with the progress of its members and the votes of a campaign. The three changes ``simple``,
-``enter_joint`` and ``leave_joint`` return a new (Config, progress) and leave the old one alone; an impossible one raises
-ValueError with the name of the rule. Upstream: raft/tracker, raft/confchange.
+A simple change adds or removes at most one voter. A larger change goes through a joint configuration, in which both the old (outgoing) and
+the new (incoming) voters must form a majority. ``simple``, ``enter_joint`` and ``leave_joint`` return a new (Config, progress) and do not
+modify the tracker. An invalid change raises ValueError with the name of the violated rule. Upstream: raft/tracker, raft/confchange.
 """
 
 from collections.abc import Iterable, Mapping
@@ -32,7 +32,7 @@ class Config(NamedTuple):
         return sorted(self.incoming | self.outgoing)
 
     def conf_state(self) -> ConfState:
-        """The form stored in a snapshot."""
+        """Return the configuration as it is stored in a snapshot."""
         return ConfState(
             tuple(sorted(self.incoming)),
             tuple(sorted(self.outgoing)),
@@ -46,7 +46,7 @@ ProgressMap = dict[int, Progress]
 
 
 class Tracker:
-    """The configuration, the progress of each member (sorted by id) and the votes of the campaign that runs."""
+    """The configuration, the replication progress of each member (sorted by id), and the votes of the current election."""
 
     __slots__ = ("config", "inflight_bytes_max", "inflight_max", "progress", "votes")
 
@@ -70,7 +70,7 @@ class Tracker:
         return sorted(self.progress.items())
 
     def quorum_active(self) -> bool:
-        """Whether a quorum of the voters answered since the last check."""
+        """Whether a quorum of the voters has responded since the last quorum check."""
         votes = {member: progress.recently_active for member, progress in self.progress.items() if not progress.learner}
         return quorum.vote_result((self.config.incoming, self.config.outgoing), votes) == quorum.WON
 
@@ -79,7 +79,7 @@ class Tracker:
         return quorum.vote_result((self.config.incoming, self.config.outgoing), dict.fromkeys(members, True)) == quorum.WON
 
     def record_vote(self, member: int, granted: bool) -> str:
-        """Record the first answer of ``member`` and return the result so far."""
+        """Record the vote of ``member`` unless it has already voted, and return the result so far: WON, LOST or PENDING."""
         self.votes.setdefault(member, granted)
         return quorum.vote_result((self.config.incoming, self.config.outgoing), self.votes)
 
@@ -88,8 +88,8 @@ class Tracker:
         return len(self.config.incoming) == 1 and not self.config.outgoing
 
 
-class _Draft:
-    """A configuration being changed, on copies."""
+class _PendingConfig:
+    """A mutable copy of a tracker's configuration and progress, to which changes are applied."""
 
     def __init__(self, tracker: Tracker, last_index: int) -> None:
         config = tracker.config
@@ -102,7 +102,7 @@ class _Draft:
     def apply(self, changes: Iterable[tuple[str, int]]) -> None:
         for op, member in changes:
             if not member:
-                continue  # upstream's way to void a change
+                continue  # as upstream, a change with member ID 0 is ignored
             if op == "voter":
                 self._make_voter(member)
             elif op == "learner":
@@ -133,7 +133,7 @@ class _Draft:
             return
         self._remove(member)
         self.progress[member] = progress
-        if member in self.outgoing:  # still needed by the outgoing majority: a learner only after that is left
+        if member in self.outgoing:  # it is still an outgoing voter, so it becomes a learner when the joint configuration ends
             self.learners_next.add(member)
         else:
             progress.learner = True
@@ -150,7 +150,7 @@ class _Draft:
 
     def _add(self, member: int, learner: bool) -> None:
         (self.learners if learner else self.incoming).add(member)
-        # Recently active, so that check-quorum gives a new member the time to answer.
+        # Mark it as recently active, so that check-quorum gives a new member time to respond.
         self.progress[member] = self.tracker.new_progress(0, max(self.last_index, 1), learner, recently_active=True)
 
     def finish(self, auto_leave: bool = False) -> tuple[Config, ProgressMap]:
@@ -176,11 +176,11 @@ def simple(tracker: Tracker, last_index: int, changes: Iterable[tuple[str, int]]
     """Change at most one voter. Raises ValueError: simple_in_joint, removed_all_voters, too_many_changes."""
     if tracker.config.joint:
         raise ValueError("simple_in_joint")
-    draft = _Draft(tracker, last_index)
-    draft.apply(changes)
-    if len(draft.incoming ^ tracker.config.incoming) > 1:
+    pending = _PendingConfig(tracker, last_index)
+    pending.apply(changes)
+    if len(pending.incoming ^ tracker.config.incoming) > 1:
         raise ValueError("too_many_changes")
-    return draft.finish()
+    return pending.finish()
 
 
 def enter_joint(tracker: Tracker, last_index: int, auto_leave: bool, changes: Iterable[tuple[str, int]]) -> tuple[Config, ProgressMap]:
@@ -189,30 +189,30 @@ def enter_joint(tracker: Tracker, last_index: int, auto_leave: bool, changes: It
         raise ValueError("already_joint")
     if not tracker.config.incoming:
         raise ValueError("no_voters")
-    draft = _Draft(tracker, last_index)
-    draft.outgoing = set(draft.incoming)
-    draft.apply(changes)
-    return draft.finish(auto_leave)
+    pending = _PendingConfig(tracker, last_index)
+    pending.outgoing = set(pending.incoming)
+    pending.apply(changes)
+    return pending.finish(auto_leave)
 
 
 def leave_joint(tracker: Tracker, last_index: int) -> tuple[Config, ProgressMap]:
     """Drop the outgoing half, and demote the voters that were waiting to become learners. Raises ValueError: not_joint."""
     if not tracker.config.joint:
         raise ValueError("not_joint")
-    draft = _Draft(tracker, last_index)
-    for member in sorted(draft.learners_next):
-        draft.learners.add(member)
-        draft.progress[member].learner = True
-    draft.learners_next.clear()
-    for member in sorted(draft.outgoing):
-        if member not in draft.incoming and member not in draft.learners:
-            del draft.progress[member]
-    draft.outgoing.clear()
-    return draft.finish()
+    pending = _PendingConfig(tracker, last_index)
+    for member in sorted(pending.learners_next):
+        pending.learners.add(member)
+        pending.progress[member].learner = True
+    pending.learners_next.clear()
+    for member in sorted(pending.outgoing):
+        if member not in pending.incoming and member not in pending.learners:
+            del pending.progress[member]
+    pending.outgoing.clear()
+    return pending.finish()
 
 
 def changed(tracker: Tracker, last_index: int, change: ConfChange) -> tuple[Config, ProgressMap]:
-    """Apply a change of any kind. Raises ValueError with the name of the broken rule."""
+    """Return the (Config, progress) after a change of any kind. Raises ValueError with the name of the violated rule."""
     if change.leaves_joint():
         return leave_joint(tracker, last_index)
     if change.enters_joint():
@@ -221,7 +221,7 @@ def changed(tracker: Tracker, last_index: int, change: ConfChange) -> tuple[Conf
 
 
 def restore(tracker: Tracker, last_index: int, state: ConfState) -> tuple[Config, ProgressMap]:
-    """Build the configuration of a snapshot, by the same changes that made it."""
+    """Rebuild the (Config, progress) of a snapshot by applying equivalent changes to an empty configuration."""
     current = tracker.empty()
     incoming = [("voter", member) for member in state.voters]
     incoming += [("learner", member) for member in state.learners]

@@ -1,7 +1,7 @@
-"""Raft's values: settings, entries, snapshots, messages and membership changes.
+"""The value types of Raft: settings, log entries, snapshots, messages and membership changes. Names follow etcd's raft library.
 
-Member IDs are positive integers, and ``NONE`` (0) is no member. ``APPEND_THREAD`` and ``APPLY_THREAD`` are the local targets of
-asynchronous storage writes.
+Member IDs are positive integers, and ``NONE`` (0) means no member. With asynchronous storage writes, a member sends its storage work as
+messages to the pseudo-members ``APPEND_THREAD`` and ``APPLY_THREAD``.
 """
 
 from dataclasses import dataclass
@@ -18,13 +18,16 @@ CANDIDATE = "candidate"
 PRE_CANDIDATE = "precandidate"
 LEADER = "leader"
 
+# Values of Settings.read_only.
 SAFE = "safe"  # a round of heartbeats confirms each read
 LEASE_BASED = "lease-based"  # the leader relies on its election timeout, which needs bounded clock drift
 
+# Entry types.
 NORMAL = "normal"
-CONF_CHANGE = "conf_change"  # one change, the old kind
+CONF_CHANGE = "conf_change"  # a single membership change, in the older format
 CONF_CHANGE_V2 = "conf_change_v2"  # several changes, or leaving a joint configuration
 
+# Message types.
 HUP = "MsgHup"
 BEAT = "MsgBeat"
 PROPOSE = "MsgProp"
@@ -50,6 +53,7 @@ STORAGE_APPLY = "MsgStorageApply"
 STORAGE_APPLY_RESPONSE = "MsgStorageApplyResp"
 FORGET_LEADER = "MsgForgetLeader"
 
+# These types must not arrive from another member.
 LOCAL_TYPES = frozenset(
     {HUP, BEAT, UNREACHABLE, SNAPSHOT_STATUS, CHECK_QUORUM, STORAGE_APPEND, STORAGE_APPEND_RESPONSE, STORAGE_APPLY, STORAGE_APPLY_RESPONSE}
 )
@@ -72,7 +76,7 @@ CAMPAIGN_TRANSFER = "CampaignTransfer"  # context of a vote request that ignores
 
 
 class RaftError(Exception):
-    """A request that the protocol refuses; ``name`` is stable: proposal_dropped, peer_not_found, local_message."""
+    """Raft refused a request. ``name`` identifies the reason: proposal_dropped, peer_not_found or local_message."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
@@ -89,7 +93,7 @@ class Unavailable(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """How a member behaves. Times are ticks, sizes bytes."""
+    """The settings of one member, like upstream's ``raft.Config``. Times are in ticks and sizes in bytes."""
 
     id: int
     election_ticks: int = 10
@@ -109,10 +113,14 @@ class Settings:
 
 
 class ConfChange(NamedTuple):
-    """A membership change: ``changes`` is ((op, id), ...), op is voter, learner, remove or update; none: leave a joint configuration."""
+    """A membership change.
+
+    ``changes`` holds (operation, member ID) pairs, where the operation is voter, learner, remove or update. Empty ``changes`` is the
+    request to leave a joint configuration.
+    """
 
     changes: tuple[tuple[str, int], ...]
-    transition: str = "auto"  # auto, implicit (joint, left by itself) or explicit (joint, left on request)
+    transition: str = "auto"  # auto (joint only if needed), implicit (joint, left automatically) or explicit (joint, left on request)
     context: Any = None
 
     def leaves_joint(self) -> bool:
@@ -161,7 +169,7 @@ EMPTY_SNAPSHOT = Snapshot(0, 0, ConfState())
 
 
 class HardState(NamedTuple):
-    """What must be durable before messages leave."""
+    """The state that must be durable before messages are sent."""
 
     term: int = 0
     vote: int = NONE
@@ -169,7 +177,7 @@ class HardState(NamedTuple):
 
 
 class SoftState(NamedTuple):
-    """What need not be durable: the leader's id and this member's role."""
+    """The state that need not be durable: the leader's ID and this member's role."""
 
     lead: int
     state: str
@@ -201,12 +209,12 @@ class Message(NamedTuple):
     responses: tuple["Message", ...] = ()
 
     def signed(self, sender: int, term: int) -> "Message":
-        """This message from ``sender`` in ``term``. Like ``_replace``, at a third of its cost."""
+        """Return a copy with this sender and term. It is equivalent to ``_replace``, at a third of the cost."""
         return Message._make((self.type, self.to, sender, term, *self[4:]))
 
 
 class Ready(NamedTuple):
-    """The work that a member hands to its host. A field is None or empty if there is none of its kind."""
+    """The work that a member hands to its application: what to persist, apply and send. Unused fields are None or empty."""
 
     soft_state: SoftState | None
     hard_state: HardState | None

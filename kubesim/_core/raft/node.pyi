@@ -1,3 +1,5 @@
+"""Type stubs for the interface of a Raft member (upstream's RawNode). The .pyx file of the same name has the documentation."""
+
 from typing import Any
 
 from kubesim._core.raft.messages import ConfChange, ConfState, Entry, Message, Ready, Snapshot

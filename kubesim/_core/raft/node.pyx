@@ -1,5 +1,6 @@
-"""A Raft member as its host drives it: propose, step and tick; then take a Ready, handle it, and advance.
+"""The interface through which an application (the *host*, here an etcd member) drives one Raft member.
 
+The host passes input with ``propose``, ``step`` and ``tick``. It then calls ``ready()`` for a Ready, the batch of resulting work.
 To handle a Ready, the host makes its snapshot, entries and hard state durable (with an fsync if ``must_sync``), sends its messages,
 applies its committed entries, and calls ``advance()``. With ``async_storage_writes``, writing and applying are themselves messages, to
 APPEND_THREAD and APPLY_THREAD, and ``advance()`` is not called.
@@ -41,9 +42,9 @@ cdef class Node:
 
     cdef readonly Raft raft
     cdef bint is_async
-    cdef list on_advance        # the member's messages to itself, stepped when the host has handled the last Ready
+    cdef list on_advance        # the member's messages to itself, which advance() processes
     # The soft and hard state as of the last Ready.
-    cdef object lead
+    cdef object lead            # the leader's ID
     cdef str role
     cdef int64_t term
     cdef object vote
@@ -53,12 +54,12 @@ cdef class Node:
         self.raft = raft
         self.is_async = raft.settings.async_storage_writes
         self.on_advance = []
-        self.remember_state()
+        self.record_reported_state()
 
     # -- input
 
     def tick(self):
-        """Let one tick pass."""
+        """Advance the logical clock by one tick."""
         roles.tick(self.raft)
 
     def campaign(self):
@@ -82,7 +83,7 @@ cdef class Node:
         return self.raft.apply_conf_change(change)
 
     def step(self, message):
-        """Take a message from another member. Raises RaftError: local_message, peer_not_found, proposal_dropped."""
+        """Process a message from another member. Raises RaftError: local_message, peer_not_found, proposal_dropped."""
         cdef Incoming incoming = unpack(message)
         if incoming.sender not in (APPEND_THREAD, APPLY_THREAD):
             if incoming.type in LOCAL_TYPES:
@@ -118,7 +119,7 @@ cdef class Node:
     # -- output
 
     def has_ready(self):
-        """Whether ``ready()`` would hold anything."""
+        """Whether ``ready()`` would return any work."""
         cdef Raft raft = self.raft
         if raft.messages or raft.after_append or raft.read_states or self.hard_state_changed() or self.soft_state_changed():
             return True
@@ -127,7 +128,7 @@ cdef class Node:
         return raft.log.has_committed_entries(not self.is_async)
 
     def ready(self):
-        """Return the work for the host, and count it as begun."""
+        """Return the pending work as a Ready, and mark it as handed to the host."""
         cdef Raft raft = self.raft
         cdef tuple entries = raft.log.next_unstable_entries()
         cdef tuple committed = raft.log.next_committed_entries(not self.is_async)
@@ -140,13 +141,13 @@ cdef class Node:
         else:
             self.queue_responses(snapshot, committed)
         ready = new_tuple(Ready, (soft, hard, entries, snapshot, committed, tuple(raft.messages), tuple(raft.read_states), must_sync))
-        self.accept(committed)
+        self.accept_ready(committed)
         return ready
 
     def advance(self):
         """Report that the last Ready is handled."""
-        steps, self.on_advance = self.on_advance, []
-        for message in steps:
+        local_messages, self.on_advance = self.on_advance, []
+        for message in local_messages:
             self.step_local(message)
 
     cdef bint soft_state_changed(self) except -1:
@@ -155,7 +156,7 @@ cdef class Node:
     cdef bint hard_state_changed(self) except -1:
         return self.commit != self.raft.log.committed or self.term != self.raft.term or self.vote != self.raft.vote
 
-    cdef int remember_state(self) except -1:
+    cdef int record_reported_state(self) except -1:
         self.lead = self.raft.lead
         self.role = self.raft.role
         self.term = self.raft.term
@@ -163,9 +164,9 @@ cdef class Node:
         self.commit = self.raft.log.committed
         return 0
 
-    cdef int accept(self, tuple committed) except -1:
+    cdef int accept_ready(self, tuple committed) except -1:
         cdef Raft raft = self.raft
-        self.remember_state()
+        self.record_reported_state()
         raft.messages = []
         raft.after_append = []
         raft.read_states = []
@@ -202,7 +203,10 @@ cdef class Node:
         return 0
 
     cpdef tuple write_responses(self, object snapshot):
-        """Return the message, if one is needed, that reports the unstable log as durable. Its term makes a late one harmless."""
+        """Return the message that reports the unstable (not yet durable) log as written, in a tuple that is empty if nothing is unstable.
+
+        The message carries the current term, so that its entries are ignored if it arrives in a later term.
+        """
         cdef RaftLog log = self.raft.log
         cdef int64_t index = 0, log_term = 0
         if log.unstable_entries:

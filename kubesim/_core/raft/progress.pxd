@@ -1,3 +1,4 @@
+# A Raft leader's view of one follower, as in etcd's raft/tracker: how far its log matches, and which appends are in flight.
 from libc.stdint cimport int64_t, uint64_t
 
 
@@ -19,7 +20,7 @@ cdef class Progress:
     cdef readonly int64_t pending_snapshot  # the index of the snapshot in flight
     cdef readonly str state                 # PROBE, REPLICATE or SNAPSHOT
     cdef readonly Inflights inflights
-    cdef readonly bint append_paused
+    cdef readonly bint append_paused        # flow control: no append is sent until the follower responds
     cdef public bint learner
     cdef public bint recently_active        # it has responded since the last quorum check
 

@@ -1,3 +1,5 @@
+"""Type stubs for a Raft leader's view of each follower. The .pyx file of the same name has the documentation."""
+
 PROBE: str
 REPLICATE: str
 SNAPSHOT: str

@@ -1,4 +1,6 @@
-"""What a leader knows of one follower: how far its log matches, what was sent, and whether more may be sent.
+"""A Raft leader's view of one follower: how far its log matches, what was sent, and whether more may be sent.
+
+A follower is in one of three states:
 
 - probe: one append with entries at a time, until the follower's log is found to match;
 - replicate: appends are streamed, up to ``inflight_max`` (and ``inflight_bytes_max``) unacknowledged ones;
@@ -111,11 +113,11 @@ cdef class Progress:
         return 0
 
     cdef bint can_bump_commit(self, int64_t index) noexcept:
-        # Whether an empty append with this commit index would tell the follower something new.
+        # Whether an empty append with this commit index could advance the follower's commit index.
         return index > self.sent_commit and self.sent_commit < self.next - 1
 
     cdef bint maybe_update(self, int64_t index) noexcept:
-        # Take an acknowledgement up to index; False if it is stale.
+        # Record that the follower has acknowledged the log up to index. Return False if the acknowledgement is stale.
         if index <= self.match:
             return False
         self.match = index
@@ -124,7 +126,7 @@ cdef class Progress:
         return True
 
     cdef bint maybe_decrease_to(self, int64_t rejected, int64_t match_hint) noexcept:
-        # Take a rejection of the append that followed index rejected; False if it is stale.
+        # Lower ``next`` after the follower has rejected an append whose previous index was ``rejected``. Return False if that is stale.
         if self.state is REPLICATING:
             if rejected <= self.match:
                 return False
@@ -143,16 +145,19 @@ cdef class Progress:
 
 
 cpdef int64_t majority_match(list voters) except -1:
-    """Return the largest index that a majority of the voters has; UNLIMITED_INDEX without voters. O(voters²), and they are few."""
+    """Return the largest index that a majority of the voters has replicated, or UNLIMITED_INDEX if there are no voters.
+
+    This is O(voters²), which is fine for the few voters of a cluster.
+    """
     cdef Progress candidate, other
-    cdef Py_ssize_t holders
+    cdef Py_ssize_t replica_count
     cdef int64_t best = 0
     if not voters:
         return INT64_MAX
     for candidate in voters:
-        holders = 0
+        replica_count = 0
         for other in voters:
-            holders += other.match >= candidate.match
-        if holders > len(voters) // 2:
+            replica_count += other.match >= candidate.match
+        if replica_count > len(voters) // 2:
             best = max(best, candidate.match)
     return best

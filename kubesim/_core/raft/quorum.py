@@ -1,7 +1,7 @@
-"""Majorities and joint majorities, for votes.
+"""Counts Raft votes for simple and joint configurations.
 
-A configuration is (incoming, outgoing), two collections of voter IDs. Each half needs a majority of its own, and an empty half always
-agrees. Upstream: raft/quorum.
+A configuration is (incoming, outgoing), two collections of voter IDs; outgoing is empty except during a joint membership change. Each half
+needs its own majority, and an empty half always agrees. Upstream: raft/quorum.
 """
 
 from collections.abc import Collection, Mapping
@@ -19,12 +19,12 @@ def majority_size(voter_count: int) -> int:
 
 
 def tolerated_failures(voter_count: int) -> int:
-    """Return how many of ``voter_count`` members may fail: (n - 1) // 2, so an even member adds nothing."""
+    """Return how many of ``voter_count`` members may fail: (n - 1) // 2, so four tolerate no more failures than three."""
     return voter_count - majority_size(voter_count) if voter_count else 0
 
 
 def majority_vote(voters: Collection[int], votes: Mapping[int, bool]) -> str:
-    """Return WON, LOST or PENDING; an empty half is won."""
+    """Return WON, LOST or PENDING for one set of voters. An empty set counts as WON."""
     if not voters:
         return WON
     granted = sum(1 for voter in voters if votes.get(voter) is True)
@@ -37,7 +37,8 @@ def majority_vote(voters: Collection[int], votes: Mapping[int, bool]) -> str:
 
 def vote_result(voters: Voters, votes: Mapping[int, bool]) -> str:
     """Return WON when both halves are won, LOST when one is lost, else PENDING."""
-    first, second = majority_vote(voters[0], votes), majority_vote(voters[1], votes)
-    if first == second:
-        return first
-    return LOST if LOST in (first, second) else PENDING
+    incoming = majority_vote(voters[0], votes)
+    outgoing = majority_vote(voters[1], votes)
+    if incoming == outgoing:
+        return incoming
+    return LOST if LOST in (incoming, outgoing) else PENDING

@@ -1,6 +1,7 @@
-"""ReadIndex: for a linearizable read, the leader notes its commit index and has a quorum confirm that it still leads.
+"""The pending linearizable reads of a Raft leader (the ReadIndex protocol).
 
-Upstream: raft/read_only.go.
+For each read, the leader records its commit index and sends heartbeats to confirm that it is still the leader. A read is identified by its
+*context*, an opaque value that the heartbeats and their responses carry. Upstream: raft/read_only.go.
 """
 
 from typing import Any
@@ -28,7 +29,7 @@ class ReadOnly:
         self.pending: dict[Any, PendingRead] = {}  # by context, in order of arrival
 
     def add(self, index: int, request: Message) -> None:
-        """Remember a read at commit index ``index``."""
+        """Add a read at commit index ``index``. The data of the request's only entry is its context."""
         self.pending.setdefault(request.entries[0].data, PendingRead(request, index))
 
     def acknowledge(self, member: int, context: Any) -> set[int]:
@@ -40,7 +41,7 @@ class ReadOnly:
         return read.acks
 
     def advance(self, context: Any) -> list[PendingRead]:
-        """Return and forget the reads up to the one confirmed."""
+        """Remove and return the read with this context and all earlier reads."""
         if context not in self.pending:
             return []
         done = []

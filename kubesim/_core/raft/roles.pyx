@@ -1,4 +1,6 @@
-"""What a tick or a message does to a leader, a candidate and a follower.
+"""How a Raft member reacts to a tick or a message in each of its roles: leader, candidate and follower.
+
+``node.pyx`` calls ``tick`` and ``step``. The member's state and its transitions are in ``state.pyx``.
 
 Upstream: Step, stepLeader, stepCandidate and stepFollower of raft/raft.go.
 """
@@ -50,7 +52,7 @@ cdef int tick_leader(Raft raft) except -1:
 
 
 cdef int step(Raft raft, Incoming message) except -1:
-    # Raises RaftError("proposal_dropped").
+    # Process one message. Raises RaftError("proposal_dropped"). Local messages have term 0, and skip the comparison of terms.
     if message.term > raft.term:
         if is_in_lease(raft, message):
             return 0
@@ -68,7 +70,7 @@ cdef int step(Raft raft, Incoming message) except -1:
     if raft.role == LEADER:
         return step_leader(raft, message)
     if message.kind in (fields.APPEND, fields.HEARTBEAT, fields.SNAPSHOT):
-        return on_message_of_leader(raft, message)
+        return on_leader_message(raft, message)
     return step_follower(raft, message) if raft.role == FOLLOWER else step_candidate(raft, message)
 
 
@@ -84,7 +86,7 @@ cdef bint is_in_lease(Raft raft, Incoming message) except -1:
 
 cdef int on_higher_term(Raft raft, Incoming message) except -1:
     if message.kind == fields.PRE_VOTE or (message.kind == fields.PRE_VOTE_RESPONSE and not message.reject):
-        return 0  # the term of a pre-vote has not begun
+        return 0  # a pre-vote carries a future term, which must not be adopted
     is_from_leader = message.kind in (fields.APPEND, fields.HEARTBEAT, fields.SNAPSHOT)
     return raft.become_follower(message.term, message.sender if is_from_leader else NONE)
 
@@ -96,7 +98,7 @@ cdef int on_lower_term(Raft raft, Incoming message) except -1:
     elif message.kind == fields.PRE_VOTE:
         raft.send(Message(messages.PRE_VOTE_RESPONSE, to=message.sender, term=raft.term, reject=True))
     elif message.kind == fields.STORAGE_APPEND_RESPONSE and message.snapshot is not None:
-        applied_snapshot(raft, message.snapshot.index)  # entries of an older term may have been replaced, but not a snapshot
+        applied_snapshot(raft, message.snapshot.index)  # unlike entries, a snapshot written in an older term is still valid
     return 0
 
 
@@ -187,7 +189,7 @@ cdef int check_quorum(Raft raft) except -1:
 cdef int on_proposal(Raft raft, Incoming message) except -1:
     cdef list entries = []
     assert message.entries, "a proposal without entries"
-    if raft.id not in raft.progress or raft.transferee != NONE:  # removed, or about to hand over
+    if raft.id not in raft.progress or raft.transferee != NONE:  # this leader was removed, or is transferring its leadership
         raise RaftError("proposal_dropped")
     for entry in message.entries:
         if entry_field(entry, ENTRY_TYPE) != NORMAL:
@@ -199,7 +201,8 @@ cdef int on_proposal(Raft raft, Incoming message) except -1:
 
 
 cdef object admit_change(Raft raft, object entry, int64_t index):
-    # An empty entry replaces a membership change while another is pending, or if it does not fit the configuration.
+    # Return the membership change, or an empty entry if the change is refused. It is refused while another change is pending.
+    # A joint configuration accepts only the request to leave it, and any other configuration refuses that request.
     is_pending = raft.pending_conf_index > raft.log.applied
     leaves_joint = not entry.data.changes
     if (is_pending or raft.tracker.config.joint != leaves_joint) and not raft.settings.disable_conf_change_validation:
@@ -226,7 +229,7 @@ cdef int on_acknowledgement(Raft raft, Incoming message, Progress progress) exce
     elif is_peer and progress.can_bump_commit(raft.log.committed):
         raft.maybe_send_append(message.sender, progress, True)
     while is_peer and raft.maybe_send_append(message.sender, progress, False):
-        pass  # fill the window
+        pass  # keep sending until flow control stops it or no entries are left
     if message.sender == raft.transferee and progress.match == raft.log.last():
         raft.send(Message(messages.TIMEOUT_NOW, to=message.sender))
     return 0
@@ -259,8 +262,8 @@ cdef int on_heartbeat_response(Raft raft, Incoming message, Progress progress) e
         raft.maybe_send_append(message.sender, progress, True)
     if message.context is None:
         return 0
-    confirming = raft.read_only.acknowledge(message.sender, message.context)
-    if confirming and raft.tracker.quorum_of(confirming):
+    confirmed_by = raft.read_only.acknowledge(message.sender, message.context)
+    if confirmed_by and raft.tracker.quorum_of(confirmed_by):
         for read in raft.read_only.advance(message.context):
             raft.answer_read(read.request, read.index)
     return 0
@@ -309,7 +312,7 @@ cdef int step_candidate(Raft raft, Incoming message) except -1:
 # -- follower
 
 
-cdef int on_message_of_leader(Raft raft, Incoming message) except -1:
+cdef int on_leader_message(Raft raft, Incoming message) except -1:
     if raft.role != FOLLOWER:
         raft.become_follower(message.term, message.sender)
     raft.election_elapsed = 0
@@ -346,5 +349,5 @@ cdef int step_follower(Raft raft, Incoming message) except -1:
     elif message.kind == fields.TIMEOUT_NOW:
         raft.maybe_campaign(messages.CAMPAIGN_TRANSFER)  # the leader has asked for it, so no pre-vote is needed
     elif message.kind == fields.FORGET_LEADER and raft.settings.read_only == messages.SAFE:
-        raft.lead = NONE  # not with lease reads, which rely on followers not voting
+        raft.lead = NONE  # ignored with lease-based reads, which rely on followers not voting during the leader's lease
     return 0

@@ -1,3 +1,4 @@
+# The state of one Raft member. Names follow raft.go of etcd's raft library.
 from libc.stdint cimport int64_t, uint64_t
 
 from kubesim._core.raft.log cimport RaftLog
@@ -7,9 +8,9 @@ from kubesim._core.raft.progress cimport Progress
 cdef class Raft:
     cdef readonly object settings
     cdef readonly object id
-    cdef readonly int64_t term                  # never falls, not even across a restart
-    cdef readonly object vote                   # at most one per term, also across restarts
-    cdef readonly object lead                   # NONE if unknown
+    cdef readonly int64_t term                  # never decreases, not even across a restart
+    cdef readonly object vote                   # the member voted for in this term, or NONE; survives restarts
+    cdef readonly object lead                   # the leader's ID; NONE if unknown
     cdef readonly str role
     cdef readonly bint learner
     cdef readonly RaftLog log
@@ -17,17 +18,17 @@ cdef class Raft:
     cdef readonly object read_only              # reads that wait for a quorum of heartbeat responses
     cdef readonly list pending_reads            # reads that wait for the leader's first commit in its term
     cdef readonly object transferee             # the target of a leadership transfer, or NONE
-    cdef public int64_t election_elapsed        # in ticks, as the next two
+    cdef public int64_t election_elapsed        # this and the next two fields are in ticks
     cdef public int64_t heartbeat_elapsed
     cdef public int64_t randomized_election_ticks
     cdef int64_t pending_conf_index             # no membership change is accepted until this index is applied
     cdef uint64_t uncommitted_bytes
-    cdef object random
+    cdef object random                          # draws the election timeouts
 
     # Output, which Node collects.
     cdef list messages                          # may be sent at once
-    cdef list after_append                      # acknowledgements and votes: sent once what they promise is durable
-    cdef list read_states
+    cdef list after_append                      # acknowledgements and votes, to be sent once the log and hard state are durable
+    cdef list read_states                       # confirmed linearizable reads, for the application
 
     # Copies from settings and tracker, for speed.
     cdef int64_t election_ticks
@@ -37,8 +38,8 @@ cdef class Raft:
     cdef dict progress                          # member ID -> Progress
     cdef list peers                             # (ID, Progress) of the other members, by ID
     cdef list incoming                          # the Progress of the voters
-    cdef list outgoing                          # and of the outgoing voters of a joint configuration
-    cdef bint auto_leave
+    cdef list outgoing                          # the Progress of the outgoing voters of a joint configuration
+    cdef bint auto_leave                        # the leader leaves the joint configuration automatically
 
     cpdef send(self, object message)
     cdef int acknowledge(self, object member, int64_t index) except -1

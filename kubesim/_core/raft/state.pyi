@@ -1,3 +1,5 @@
+"""Type stubs for the state of one Raft member. The .pyx file of the same name has the documentation."""
+
 from typing import Any, Protocol
 
 from kubesim._core.raft.log import RaftLog

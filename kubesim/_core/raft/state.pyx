@@ -1,6 +1,6 @@
-"""The state of one Raft member, its transitions, and the messages that it queues. ``roles`` decides when each happens.
+"""The state of one Raft member, its transitions between roles, and the messages that it queues.
 
-Upstream: raft/raft.go.
+``roles.pyx`` calls these methods in reaction to ticks and messages, and ``node.pyx`` collects the queued messages. Upstream: raft/raft.go.
 """
 
 from kubesim._core.raft.fields cimport ENTRY_DATA, ENTRY_SIZE, ENTRY_TYPE, entry_field, new_entry, new_message, total_size
@@ -63,7 +63,7 @@ cdef class Raft:
             assert message.term, f"a {message.type} without the term of its campaign"
         else:
             assert not message.term, f"a {message.type} with a term of its own"
-        has_term = message.type not in (messages.PROPOSE, messages.READ_INDEX)
+        has_term = message.type not in (messages.PROPOSE, messages.READ_INDEX)  # these are forwarded to the leader like local messages
         message = message.signed(message.from_ or self.id, message.term or (self.term if has_term else 0))
         if message.type in messages.AFTER_APPEND_TYPES:
             self.after_append.append(message)
@@ -122,18 +122,18 @@ cdef class Raft:
     # -- the log
 
     cdef bint append_entries(self, list entries) except -1:
-        # Append proposals as the leader; False if too many bytes are uncommitted.
+        # Append proposals as the leader. Return False, and append nothing, if too many bytes would be uncommitted.
         cdef uint64_t size_bytes = total_size(entries)
         cdef int64_t index = self.log.last()
-        cdef list placed = []
+        cdef list numbered_entries = []
         if self.uncommitted_bytes and size_bytes and self.uncommitted_bytes + size_bytes > self.uncommitted_bytes_max:
             return False
         self.uncommitted_bytes += size_bytes
         for entry in entries:
             index += 1
             type_, data, size = entry_field(entry, ENTRY_TYPE), entry_field(entry, ENTRY_DATA), entry_field(entry, ENTRY_SIZE)
-            placed.append(new_entry(self.term, index, type_, data, size))
-        self.acknowledge(self.id, self.log.append(placed))  # the leader's own copy counts once it is durable
+            numbered_entries.append(new_entry(self.term, index, type_, data, size))
+        self.acknowledge(self.id, self.log.append(numbered_entries))  # the leader's own copy counts once it is durable
         return True
 
     cdef bint maybe_commit(self) except -1:
@@ -146,8 +146,8 @@ cdef class Raft:
     # -- linearizable reads, at the leader
 
     cpdef request_read(self, object request):
-        """Take a MsgReadIndex."""
-        # Upstream answers at once in a cluster of one. But a power failure may have lost the commit index and kept the entry.
+        """Handle a MsgReadIndex. It waits until the leader has committed an entry of its term."""
+        # Upstream skips this wait in a single-member cluster. That is unsafe: a power failure may keep an entry but lose the commit index.
         if self.committed_in_term():
             self.confirm_read(request)
         else:
@@ -164,7 +164,7 @@ cdef class Raft:
         self.broadcast_heartbeat(context)
 
     cpdef answer_read(self, object request, int64_t index):
-        """Answer this member's application, or the follower that forwarded the read."""
+        """Deliver the index of a confirmed read to the local application, or to the follower that forwarded the read."""
         if request.from_ in (NONE, self.id):
             self.read_states.append(ReadState(index, request.entries[0].data))
         else:
@@ -195,20 +195,20 @@ cdef class Raft:
         return 0
 
     cdef int become_leader(self) except -1:
-        cdef Progress own
+        cdef Progress own_progress
         assert self.role != FOLLOWER, "a follower does not become leader"
         self.reset(self.term)
         self.lead = self.id
         self.role = LEADER
-        own = self.progress[self.id]
-        own.become_replicate()
-        own.recently_active = True
+        own_progress = self.progress[self.id]
+        own_progress.become_replicate()
+        own_progress.recently_active = True
         self.pending_conf_index = self.log.last()  # an uncommitted entry may be a membership change
         self.append_entries([Entry(0, 0, NORMAL, None)])  # committing it commits the entries of older terms
         return 0
 
     cdef int campaign(self, str kind) except -1:
-        # Ask all voters. The member's own vote counts once it is durable.
+        # Request votes from all voters. kind is PRE_CANDIDATE, CANDIDATE or CAMPAIGN_TRANSFER. Its own vote counts once it is durable.
         assert self.role != LEADER, "a leader does not campaign"
         if kind == PRE_CANDIDATE:  # asks whether it could win, without starting a term
             self.tracker.votes.clear()
@@ -234,15 +234,15 @@ cdef class Raft:
         return 0
 
     cpdef bint may_vote(self, object request) except -1:
-        """Whether granting this vote or pre-vote keeps to one vote per term."""
+        """Whether this member can grant the vote or pre-vote ``request`` without voting twice in one term."""
         if self.vote == request.from_ or (self.vote == NONE and self.lead == NONE):
             return True
         return request.type == messages.PRE_VOTE and request.term > self.term
 
     cpdef bint promotable(self) except -1:
         """Whether this member may become leader: it is a voter, and has no snapshot to apply."""
-        cdef Progress own = self.progress.get(self.id)
-        return own is not None and not own.learner and self.log.unstable_snapshot is None
+        cdef Progress own_progress = self.progress.get(self.id)
+        return own_progress is not None and not own_progress.learner and self.log.unstable_snapshot is None
 
     def has_unapplied_change(self):
         """Whether a membership change is committed but not applied, so that the configuration is out of date. Raises Compacted."""
@@ -253,7 +253,7 @@ cdef class Raft:
     # -- snapshots and membership
 
     cdef bint restore(self, object snapshot) except -1:
-        # Replace the log by a snapshot; False if it is old, does not name this member, or the log has its entries.
+        # Replace the log by a snapshot. Return False if the snapshot is old, does not list this member, or the log has its entries.
         if snapshot.index <= self.log.committed:
             return False
         assert self.role == FOLLOWER, f"a {self.role} restores no snapshot"
@@ -270,19 +270,19 @@ cdef class Raft:
         return True
 
     def apply_conf_change(self, change):
-        """Switch to the configuration after ``change``, and return its ConfState. Raises ValueError with the broken rule."""
+        """Switch to the configuration after ``change``, and return its ConfState. Raises ValueError for an invalid change."""
         config, progress = membership.changed(self.tracker, self.log.last(), change)
         return self.switch_config(config, progress)
 
     cdef object switch_config(self, object config, dict progress):
-        cdef Progress own = progress.get(self.id)
+        cdef Progress own_progress = progress.get(self.id)
         self.tracker.config = config
         self.tracker.progress = progress
         self.copy_from_tracker()
-        self.learner = own is not None and own.learner
+        self.learner = own_progress is not None and own_progress.learner
         if self.role != LEADER:
             return config.conf_state()
-        if own is None or own.learner:
+        if own_progress is None or own_progress.learner:
             if self.settings.step_down_on_removal:
                 self.become_follower(self.term, NONE)
         elif config.incoming:

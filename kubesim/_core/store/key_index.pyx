@@ -1,9 +1,9 @@
-"""The key index of the MVCC store. Each key has a small number, its slot. A hash table finds it in O(1), and a B+ tree keeps the keys in
-order.
+"""The key index of the MVCC store (``revision_store.pyx``). It gives each key a small number, its *slot*. A hash table finds the slot of a
+key in O(1), and a B+ tree keeps the keys in order.
 
 The tree has two levels: leaves of up to 256 keys, and arrays with each leaf's first key and its number of live keys. A million keys make
 about 6,000 leaves. A search is one binary search in each level, and the exact count of a range is a sum over an array (0.3 ns a leaf). A
-third level would add a cache miss to every search; without it, one insert in a hundred splits a leaf and moves the arrays.
+third level would add a cache miss to every search. The price of two levels is that about one insert in a hundred shifts the arrays.
 
 A search rarely reads the keys, since each would be a cache miss. The keys of a leaf share a prefix (``/registry/pods/default/web-``), and
 the leaf holds each key's next eight bytes as an integer, its *fragment*. Keys are compared only if their fragments are equal. The leaves'
@@ -25,9 +25,9 @@ from kubesim._core.support.arenas cimport prefer_large_pages
 
 
 cdef extern from "Python.h":
-    const char* text_of "PyBytes_AS_STRING"(PyObject*) noexcept nogil
-    Py_ssize_t size_of "PyBytes_GET_SIZE"(PyObject*) noexcept nogil
-    Py_hash_t hash_of "PyObject_Hash"(object) noexcept  # that of bytes cannot fail
+    const char* bytes_data "PyBytes_AS_STRING"(PyObject*) noexcept nogil
+    Py_ssize_t bytes_size "PyBytes_GET_SIZE"(PyObject*) noexcept nogil
+    Py_hash_t hash_of "PyObject_Hash"(object) noexcept  # hashing bytes cannot fail
 
 cdef extern from *:
     """
@@ -42,7 +42,7 @@ cdef extern from *:
 
 cdef enum:
     SLOT_MAX = 0x7FFFFFFF
-    MAPPED_ENTRIES_MIN = 16384  # hash tables of this size get a mapping of their own
+    MAPPED_ENTRIES_MIN = 16384  # hash tables of at least this size are allocated with mmap
     LEAF_SMALL = 64  # a leaf with fewer keys is merged with a neighbour if both fit
 
 
@@ -54,7 +54,9 @@ cdef inline int compare(const char* a, Py_ssize_t a_size, const char* b, Py_ssiz
 
 
 cdef inline bint is_below(bytes key, bytes other) noexcept:
-    return compare(text_of(<PyObject*> key), size_of(<PyObject*> key), text_of(<PyObject*> other), size_of(<PyObject*> other)) < 0
+    cdef PyObject* left = <PyObject*> key
+    cdef PyObject* right = <PyObject*> other
+    return compare(bytes_data(left), bytes_size(left), bytes_data(right), bytes_size(right)) < 0
 
 
 cdef inline uint64_t fragment_at(const char* text, Py_ssize_t size, Py_ssize_t offset) noexcept nogil:
@@ -81,7 +83,10 @@ cdef inline Py_ssize_t lower_bound(const uint64_t* sorted_words, Py_ssize_t coun
 
 
 cdef inline Py_ssize_t strides_below(const uint64_t* sorted_words, Py_ssize_t count, uint64_t word, int size, int strides) noexcept nogil:
-    """Count the words in those strides of ``size`` whose last word is below ``word``. The loads are independent of one another."""
+    """Split the words into ``strides`` groups of ``size``, and count the words in the groups whose last word is below ``word``.
+
+    The loads do not depend on one another, so their cache misses overlap.
+    """
     cdef Py_ssize_t found = 0
     cdef int i
     for i in range(strides):
@@ -98,10 +103,10 @@ cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragment, Py_ssize_t 
     return low + strides_below(fragment + low, count - low, word, 1, 7)
 
 
-cdef inline Py_ssize_t shared_size(PyObject* key, PyObject* other) noexcept nogil:
+cdef inline Py_ssize_t common_prefix_size(PyObject* key, PyObject* other) noexcept nogil:
     """The length of the common prefix."""
-    cdef Py_ssize_t size = min(size_of(key), size_of(other)), shared = 0
-    while shared < size and text_of(key)[shared] == text_of(other)[shared]:
+    cdef Py_ssize_t size = min(bytes_size(key), bytes_size(other)), shared = 0
+    while shared < size and bytes_data(key)[shared] == bytes_data(other)[shared]:
         shared += 1
     return shared
 
@@ -114,7 +119,7 @@ cdef void* resized(void* block, Py_ssize_t size) except NULL:
 
 
 cdef Entry* new_table(Py_ssize_t size) except NULL:
-    """An empty hash table. A large one is mapped, because malloc would keep the tables that it has outgrown: as much memory again."""
+    """Allocate an empty hash table. A large one uses mmap, because malloc would retain the outgrown tables and double the memory."""
     cdef void* table
     if size < MAPPED_ENTRIES_MIN:
         table = PyMem_Calloc(size, sizeof(Entry))
@@ -146,7 +151,7 @@ cdef class KeyIndex:
         self.first_fragment = NULL
         self.leaf_live = NULL
         self.slot_count = self.slot_max = self.free_count = 0
-        self.leaf_count = self.leaf_max = self.leaf_hint = self.shared = 0
+        self.leaf_count = self.leaf_max = self.leaf_hint = self.prefix_size = 0
         self.table_size = 0
         self.grow_table()
 
@@ -170,28 +175,28 @@ cdef class KeyIndex:
     # -- by hash: open addressing, linear probes, at most 2/3 full
 
     cdef Entry* find(self, object key) noexcept:
-        """The entry of ``key``, valid until a key is added or removed; NULL when it has none. O(1)."""
+        """Return the entry of ``key``, or NULL if there is none. The pointer is valid until a key is added or removed. O(1)."""
         cdef uint32_t hash = <uint32_t> hash_of(key)
         cdef Py_ssize_t mask = self.table_size - 1
         cdef Py_ssize_t at = hash & mask
-        cdef Py_ssize_t size = size_of(<PyObject*> key)
+        cdef Py_ssize_t size = bytes_size(<PyObject*> key)
         cdef Entry* entry = &self.table[at]
         while entry.key is not NULL:
             if entry.hash == hash and (entry.key == <PyObject*> key or (
-                size_of(entry.key) == size and memcmp(text_of(entry.key), text_of(<PyObject*> key), size) == 0
+                bytes_size(entry.key) == size and memcmp(bytes_data(entry.key), bytes_data(<PyObject*> key), size) == 0
             )):
                 return entry
             at = (at + 1) & mask
             entry = &self.table[at]
         return NULL
 
-    cdef Py_ssize_t add(self, object key, object newest, bint sorts_later) except -1:
-        """Add a key that is not in the index, as live, and return its slot. O(log n), or O(1) if it ``sorts_later``."""
+    cdef Py_ssize_t add(self, object key, object newest, bint is_unsorted) except -1:
+        """Add a new key as live, and return its slot. O(log n), or O(1) with ``is_unsorted``, which defers its insertion into the tree."""
         cdef Py_ssize_t slot
         cdef Entry entry
         if self.free_count == 0 and self.slot_count == self.slot_max:
             self.grow_slots()
-        if sorts_later and self.unsorted_count == self.unsorted_capacity:
+        if is_unsorted and self.unsorted_count == self.unsorted_capacity:
             self.unsorted = <uint32_t*> resized(self.unsorted, self.slot_max * sizeof(uint32_t))
             self.unsorted_capacity = self.slot_max
         if 3 * (self.key_count() + 1) > 2 * self.table_size:
@@ -212,17 +217,17 @@ cdef class KeyIndex:
         entry.hash = <uint32_t> hash_of(key)
         entry.slot = <uint32_t> slot
         self.table_insert(entry)
-        if sorts_later:
+        if is_unsorted:
             self.unsorted_insert(slot)
         else:
-            self.order_insert(slot)
+            self.tree_insert(slot)
         return slot
 
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept:
         """Set whether the key exists at the newest revision. O(log n)."""
         cdef PyObject* key = self.keys[slot]
         if not self.unsorted_at[slot]:
-            self.leaf_live[self.leaf_of(text_of(key), size_of(key))] += <int32_t> live - self.live[slot]
+            self.leaf_live[self.leaf_of(bytes_data(key), bytes_size(key))] += <int32_t> live - self.live[slot]
         self.live_count += <int32_t> live - self.live[slot]
         self.live[slot] = live
 
@@ -232,7 +237,7 @@ cdef class KeyIndex:
         if self.unsorted_at[slot]:
             self.unsorted_remove(slot)
         else:
-            self.order_remove(slot)
+            self.tree_remove(slot)
         self.live_count -= self.live[slot]
         self.table_remove(<uint32_t> hash_of(key), slot)
         self.keys[slot] = NULL
@@ -263,6 +268,7 @@ cdef class KeyIndex:
             hole = (hole + 1) & mask
         at = (hole + 1) & mask
         while self.table[at].key is not NULL:
+            # An entry may move into the hole if the hole lies between the entry's home position and its current one.
             if ((at - <Py_ssize_t> self.table[at].hash) & mask) >= ((at - hole) & mask):
                 self.table[hole] = self.table[at]
                 hole = at
@@ -295,10 +301,10 @@ cdef class KeyIndex:
     # -- unsorted keys
 
     cdef int sort_range(self, bytes start, bytes stop) except -1:
-        """Ensure that the keys of [start, stop) are in the tree; a ``stop`` of None is no limit. O(log n) for each unsorted key, once."""
+        """Move the unsorted keys into the tree if any of them may lie in [start, stop). A ``stop`` of None is no limit."""
         if self.unsorted_count and not is_below(self.unsorted_max, start) and (stop is None or is_below(self.unsorted_min, stop)):
             while self.unsorted_count:
-                self.order_insert(self.unsorted[self.unsorted_count - 1])
+                self.tree_insert(self.unsorted[self.unsorted_count - 1])
                 self.unsorted_count -= 1
         return 0
 
@@ -363,25 +369,26 @@ cdef class KeyIndex:
 
     cdef Py_ssize_t leaf_of(self, const char* text, Py_ssize_t size) noexcept:
         """The last leaf whose first key is not above ``text``; leaf 0 when there is none."""
-        cdef Py_ssize_t low, high, middle, near
+        cdef Py_ssize_t low, high, middle, hint
         cdef uint64_t fragment
         if self.leaf_count <= 1:
             return 0
-        cdef int order = memcmp(text, text_of(self.first[0]), min(size, self.shared))
-        if order or size < self.shared:
+        cdef int order = memcmp(text, bytes_data(self.first[0]), min(size, self.prefix_size))
+        if order or size < self.prefix_size:  # the text lacks the common prefix, so it sorts before or after all first keys
             return self.leaf_count - 1 if order > 0 else 0
-        fragment = fragment_at(text, size, self.shared)
+        fragment = fragment_at(text, size, self.prefix_size)
+        # [low, high) becomes the range of leaves whose first key has this same fragment. Only those keys need to be read.
         low = lower_bound(self.first_fragment, self.leaf_count, fragment)
         if low < self.leaf_count and self.first_fragment[low] == fragment:
             high = self.leaf_count if fragment == <uint64_t> -1 else low + lower_bound(
                 self.first_fragment + low, self.leaf_count - low, fragment + 1
             )
-            near = self.leaf_hint  # the previous result: neighbouring keys are often written in a row
-            if low <= near < high:
-                if self.begins_after(near, text, size):
-                    high = near
+            hint = self.leaf_hint  # the previous result: neighbouring keys are often written in a row
+            if low <= hint < high:
+                if self.begins_after(hint, text, size):
+                    high = hint
                 else:
-                    low = near + 1
+                    low = hint + 1
                     if low < high and self.begins_after(low, text, size):
                         high = low
             while low < high:  # first keys with equal fragments
@@ -395,41 +402,42 @@ cdef class KeyIndex:
 
     cdef bint begins_after(self, Py_ssize_t leaf_index, const char* text, Py_ssize_t size) noexcept:
         cdef PyObject* key = self.first[leaf_index]
-        return compare(text_of(key), size_of(key), text, size) > 0
+        return compare(bytes_data(key), bytes_size(key), text, size) > 0
 
-    cdef PyObject* sample(self, Py_ssize_t leaf_index) noexcept:
-        """A key with the leaf's shared prefix: if possible the first key of the index, which is in the CPU's cache."""
-        return self.first[leaf_index if self.leaves[leaf_index].shared > self.shared else 0]
+    cdef PyObject* key_with_prefix(self, Py_ssize_t leaf_index) noexcept:
+        """Return a key that has the leaf's prefix: if possible the first key of the index, which is in the CPU's cache."""
+        return self.first[leaf_index if self.leaves[leaf_index].prefix_size > self.prefix_size else 0]
 
     cdef Py_ssize_t position_in(self, Py_ssize_t leaf_index, const char* text, Py_ssize_t size) noexcept:
         """How many keys of the leaf are below ``text``."""
         cdef Leaf* leaf = self.leaves[leaf_index]
-        cdef PyObject* key = self.sample(leaf_index)
+        cdef PyObject* key = self.key_with_prefix(leaf_index)
         cdef Py_ssize_t low, high, middle
         cdef int order
         cdef uint64_t fragment
-        order = memcmp(text, text_of(key), min(size, leaf.shared))
-        if order or size < leaf.shared:
+        order = memcmp(text, bytes_data(key), min(size, leaf.prefix_size))
+        if order or size < leaf.prefix_size:
             return leaf.count if order > 0 else 0
-        fragment = fragment_at(text, size, leaf.shared)
+        fragment = fragment_at(text, size, leaf.prefix_size)
         low = lower_bound_in_leaf(leaf.fragment, leaf.count, fragment)
         if low == leaf.count or leaf.fragment[low] != fragment:
             return low
+        # [low, high) becomes the range of keys with this same fragment. For the largest fragment, fragment + 1 would overflow.
         high = leaf.count if fragment == <uint64_t> -1 else low + lower_bound(leaf.fragment + low, leaf.count - low, fragment + 1)
         while low < high:  # keys with equal fragments
             middle = (low + high) >> 1
             key = self.keys[leaf.slot[middle]]
-            if compare(text_of(key), size_of(key), text, size) < 0:
+            if compare(bytes_data(key), bytes_size(key), text, size) < 0:
                 low = middle + 1
             else:
                 high = middle
         return low
 
-    cdef int order_insert(self, Py_ssize_t slot) except -1:
+    cdef int tree_insert(self, Py_ssize_t slot) except -1:
         """Insert a slot, whose key is set, into the tree."""
         cdef PyObject* key = self.keys[slot]
-        cdef const char* text = text_of(key)
-        cdef Py_ssize_t size = size_of(key), at, position
+        cdef const char* text = bytes_data(key)
+        cdef Py_ssize_t size = bytes_size(key), at, position
         cdef Leaf* leaf
         if self.leaf_count + 2 > self.leaf_max:
             self.grow_leaves()
@@ -451,27 +459,27 @@ cdef class KeyIndex:
         leaf.count += 1
         self.unsorted_at[slot] = 0
         self.leaf_live[at] += self.live[slot]
-        if leaf.count == 1 or size < leaf.shared or memcmp(text, text_of(self.sample(at)), leaf.shared) != 0:
-            self.refit(leaf)
+        if leaf.count == 1 or size < leaf.prefix_size or memcmp(text, bytes_data(self.key_with_prefix(at)), leaf.prefix_size) != 0:
+            self.recompute_fragments(leaf)
         else:
-            leaf.fragment[position] = fragment_at(text, size, leaf.shared)
+            leaf.fragment[position] = fragment_at(text, size, leaf.prefix_size)
         if position == 0:
             self.set_first(at, key)
         return 0
 
     cdef int split(self, Py_ssize_t leaf_index, Py_ssize_t keep) except -1:
-        """Insert a leaf after ``leaf_index``, and move all but that leaf's first ``keep`` keys to it."""
+        """Insert a new leaf after ``leaf_index``. The old leaf keeps its first ``keep`` keys, and the rest move to the new one."""
         cdef Leaf* leaf = <Leaf*> PyMem_Malloc(sizeof(Leaf))
         if leaf is NULL:
             raise MemoryError
-        cdef Py_ssize_t at = leaf_index + 1, behind = self.leaf_count - at
+        cdef Py_ssize_t at = leaf_index + 1, later_count = self.leaf_count - at
         cdef Leaf* old
         leaf.count = 0
-        leaf.shared = 0
-        memmove(&self.leaves[at + 1], &self.leaves[at], behind * sizeof(Leaf*))
-        memmove(&self.first[at + 1], &self.first[at], behind * sizeof(PyObject*))
-        memmove(&self.first_fragment[at + 1], &self.first_fragment[at], behind * sizeof(uint64_t))
-        memmove(&self.leaf_live[at + 1], &self.leaf_live[at], behind * sizeof(int32_t))
+        leaf.prefix_size = 0
+        memmove(&self.leaves[at + 1], &self.leaves[at], later_count * sizeof(Leaf*))
+        memmove(&self.first[at + 1], &self.first[at], later_count * sizeof(PyObject*))
+        memmove(&self.first_fragment[at + 1], &self.first_fragment[at], later_count * sizeof(uint64_t))
+        memmove(&self.leaf_live[at + 1], &self.leaf_live[at], later_count * sizeof(int32_t))
         self.leaves[at] = leaf
         self.leaf_live[at] = 0
         self.leaf_count += 1
@@ -479,22 +487,22 @@ cdef class KeyIndex:
             return 0
         old = self.leaves[leaf_index]
         leaf.count = <int32_t> (old.count - keep)
-        leaf.shared = old.shared
+        leaf.prefix_size = old.prefix_size
         memcpy(leaf.slot, &old.slot[keep], leaf.count * sizeof(uint32_t))
         memcpy(leaf.fragment, &old.fragment[keep], leaf.count * sizeof(uint64_t))
         old.count = <int32_t> keep
         self.set_first(at, self.keys[leaf.slot[0]])
         self.leaf_live[at] = self.count_live(leaf, 0, leaf.count)
         self.leaf_live[leaf_index] -= self.leaf_live[at]
-        self.maybe_refit(leaf)
-        self.maybe_refit(old)
+        self.maybe_recompute_fragments(leaf)
+        self.maybe_recompute_fragments(old)
         return 0
 
-    cdef void order_remove(self, Py_ssize_t slot) noexcept:
+    cdef void tree_remove(self, Py_ssize_t slot) noexcept:
         cdef PyObject* key = self.keys[slot]
-        cdef Py_ssize_t at = self.leaf_of(text_of(key), size_of(key))
+        cdef Py_ssize_t at = self.leaf_of(bytes_data(key), bytes_size(key))
         cdef Leaf* leaf = self.leaves[at]
-        cdef Py_ssize_t position = self.position_in(at, text_of(key), size_of(key))
+        cdef Py_ssize_t position = self.position_in(at, bytes_data(key), bytes_size(key))
         leaf.count -= 1
         self.leaf_live[at] -= self.live[slot]
         memmove(&leaf.slot[position], &leaf.slot[position + 1], (leaf.count - position) * sizeof(uint32_t))
@@ -508,7 +516,7 @@ cdef class KeyIndex:
             self.merge_small(at)
 
     cdef void merge_small(self, Py_ssize_t leaf_index) noexcept:
-        """Merge a small leaf with a neighbour, if that leaves a quarter free."""
+        """Merge a small leaf with a neighbour, if the merged leaf would be at most three quarters full."""
         cdef Py_ssize_t at = leaf_index
         cdef Leaf* left
         cdef Leaf* right
@@ -522,48 +530,51 @@ cdef class KeyIndex:
         left.count += right.count
         self.leaf_live[at] += self.leaf_live[at + 1]
         self.drop_leaf(at + 1)
-        self.refit(left)
+        self.recompute_fragments(left)
 
     cdef void drop_leaf(self, Py_ssize_t leaf_index) noexcept:
-        cdef Py_ssize_t behind = self.leaf_count - leaf_index - 1
+        cdef Py_ssize_t later_count = self.leaf_count - leaf_index - 1
         PyMem_Free(self.leaves[leaf_index])
-        memmove(&self.leaves[leaf_index], &self.leaves[leaf_index + 1], behind * sizeof(Leaf*))
-        memmove(&self.first[leaf_index], &self.first[leaf_index + 1], behind * sizeof(PyObject*))
-        memmove(&self.first_fragment[leaf_index], &self.first_fragment[leaf_index + 1], behind * sizeof(uint64_t))
-        memmove(&self.leaf_live[leaf_index], &self.leaf_live[leaf_index + 1], behind * sizeof(int32_t))
+        memmove(&self.leaves[leaf_index], &self.leaves[leaf_index + 1], later_count * sizeof(Leaf*))
+        memmove(&self.first[leaf_index], &self.first[leaf_index + 1], later_count * sizeof(PyObject*))
+        memmove(&self.first_fragment[leaf_index], &self.first_fragment[leaf_index + 1], later_count * sizeof(uint64_t))
+        memmove(&self.leaf_live[leaf_index], &self.leaf_live[leaf_index + 1], later_count * sizeof(int32_t))
         self.leaf_count -= 1
 
-    cdef void maybe_refit(self, Leaf* leaf) noexcept:
-        """Refit a leaf once the upper halves of all its fragments are equal. That is rare, and a refit reads every key."""
-        if (leaf.fragment[0] ^ leaf.fragment[leaf.count - 1]) >> 32 == 0:
-            self.refit(leaf)
+    cdef void maybe_recompute_fragments(self, Leaf* leaf) noexcept:
+        """Recompute a leaf's fragments if their first four bytes are all equal, so that its prefix can grow.
 
-    cdef void refit(self, Leaf* leaf) noexcept:
+        The condition is rarely met, which matters because recomputing reads every key.
+        """
+        if (leaf.fragment[0] ^ leaf.fragment[leaf.count - 1]) >> 32 == 0:
+            self.recompute_fragments(leaf)
+
+    cdef void recompute_fragments(self, Leaf* leaf) noexcept:
         """Recompute the leaf's shared prefix, from its first and last key, and all its fragments."""
         cdef PyObject* key
         cdef Py_ssize_t i
-        leaf.shared = <int32_t> shared_size(self.keys[leaf.slot[0]], self.keys[leaf.slot[leaf.count - 1]])
+        leaf.prefix_size = <int32_t> common_prefix_size(self.keys[leaf.slot[0]], self.keys[leaf.slot[leaf.count - 1]])
         for i in range(leaf.count):
             key = self.keys[leaf.slot[i]]
-            leaf.fragment[i] = fragment_at(text_of(key), size_of(key), leaf.shared)
+            leaf.fragment[i] = fragment_at(bytes_data(key), bytes_size(key), leaf.prefix_size)
 
     cdef void set_first(self, Py_ssize_t leaf_index, PyObject* key) noexcept:
-        """Set the first key of a leaf. Those of the other leaves must be set."""
+        """Set the first key of a leaf. The first keys of all other leaves must already be set."""
         cdef PyObject* other = self.first[0 if leaf_index else self.leaf_count - 1]
         self.first[leaf_index] = key
-        if self.leaf_count == 1 or size_of(key) < self.shared or memcmp(text_of(key), text_of(other), self.shared) != 0:
-            self.refit_first()
+        if self.leaf_count == 1 or bytes_size(key) < self.prefix_size or memcmp(bytes_data(key), bytes_data(other), self.prefix_size) != 0:
+            self.recompute_first_fragments()
         else:
-            self.first_fragment[leaf_index] = fragment_at(text_of(key), size_of(key), self.shared)
+            self.first_fragment[leaf_index] = fragment_at(bytes_data(key), bytes_size(key), self.prefix_size)
 
-    cdef void refit_first(self) noexcept:
+    cdef void recompute_first_fragments(self) noexcept:
         """Recompute the prefix that the first keys share, and their fragments."""
         cdef PyObject* key
         cdef Py_ssize_t i
-        self.shared = shared_size(self.first[0], self.first[self.leaf_count - 1])
+        self.prefix_size = common_prefix_size(self.first[0], self.first[self.leaf_count - 1])
         for i in range(self.leaf_count):
             key = self.first[i]
-            self.first_fragment[i] = fragment_at(text_of(key), size_of(key), self.shared)
+            self.first_fragment[i] = fragment_at(bytes_data(key), bytes_size(key), self.prefix_size)
 
     cdef int grow_leaves(self) except -1:
         cdef Py_ssize_t size = self.leaf_max + (self.leaf_max >> 1) + 8
@@ -573,7 +584,7 @@ cdef class KeyIndex:
         self.leaf_live = <int32_t*> resized(self.leaf_live, size * sizeof(int32_t))
         self.leaf_max = size
         if self.leaf_count:
-            self.refit_first()  # the shared prefix may have grown since keys were removed
+            self.recompute_first_fragments()  # the shared prefix may have grown since keys were removed
         return 0
 
     def check(self):
@@ -581,21 +592,21 @@ cdef class KeyIndex:
         cdef Py_ssize_t i, j, seen = 0
         cdef Leaf* leaf
         cdef Entry* entry
-        cdef bytes before = b""
+        cdef bytes previous_key = b""
         for i in range(self.leaf_count):
             leaf = self.leaves[i]
             assert 0 < leaf.count <= LEAF_MAX, f"leaf {i} holds {leaf.count} keys"
             assert self.first[i] == self.keys[leaf.slot[0]], f"leaf {i} does not begin with its first key"
-            check_fragment(<bytes> self.first[i], <bytes> self.first[0], self.shared, self.first_fragment[i])
+            check_fragment(<bytes> self.first[i], <bytes> self.first[0], self.prefix_size, self.first_fragment[i])
             assert self.leaf_live[i] == self.count_live(leaf, 0, leaf.count), f"leaf {i} miscounts its live keys"
             for j in range(leaf.count):
                 key = <bytes> self.keys[leaf.slot[j]]
-                assert before < key, f"keys out of order: {before!r} before {key!r}"
-                check_fragment(key, <bytes> self.first[i], leaf.shared, leaf.fragment[j])
+                assert previous_key < key, f"keys out of order: {previous_key!r} before {key!r}"
+                check_fragment(key, <bytes> self.first[i], leaf.prefix_size, leaf.fragment[j])
                 entry = self.find(key)
                 assert entry is not NULL and entry.slot == leaf.slot[j], f"{key!r} is not found by its hash"
                 assert not self.unsorted_at[leaf.slot[j]], f"{key!r} is both in the tree and unsorted"
-                before = key
+                previous_key = key
                 seen += 1
         for i in range(self.unsorted_count):
             key = <bytes> self.keys[self.unsorted[i]]

@@ -1,4 +1,7 @@
-"""The frequent calls of ``kubesim.Store``. They are compiled because a Python frame costs more than a read of the store."""
+"""The most frequent methods of ``kubesim.Store`` (etcd as a library), and the conversion of their key and range arguments.
+
+They are compiled because a Python call frame costs more than a read of the store.
+"""
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -10,11 +13,11 @@ from libc.string cimport memcpy
 from kubesim._core.store.records cimport DeleteResult, KeyValue, RangeResult
 from kubesim._core.store.revision_store cimport RevisionStore
 
-cdef bytes OPEN_END = b"\0"  # as a range's start: the first key; as its end: no end
-cdef object NOW = 0  # the default of revision=
+cdef bytes OPEN_END = b"\0"  # etcd's open bound: as a range's start it means the first key, and as its end it means no limit
+cdef object NOW = 0  # the default ``revision`` argument, which reads the current state
 
 
-cdef inline bytes bytes_of(object text, str what):
+cdef inline bytes as_bytes(object text, str what):
     if type(text) is bytes:
         return <bytes> text
     if isinstance(text, str):
@@ -24,8 +27,8 @@ cdef inline bytes bytes_of(object text, str what):
     raise TypeError(f"the {what} is of type {type(text).__name__}; expected str or bytes")
 
 
-cdef inline bytes key_of(object text):
-    cdef bytes key = bytes_of(text, "key")
+cdef inline bytes as_key(object text):
+    cdef bytes key = as_bytes(text, "key")
     if PyBytes_GET_SIZE(key) == 0:
         raise ValueError("the key is empty; expected at least one byte")
     return key
@@ -33,12 +36,12 @@ cdef inline bytes key_of(object text):
 
 def to_bytes(text, str what not None):
     """Return ``str`` (as UTF-8) or ``bytes`` as ``bytes``. Raises TypeError, naming ``what``, for any other type."""
-    return bytes_of(text, what)
+    return as_bytes(text, what)
 
 
 def to_key(text):
     """Like ``to_bytes``, for a key. Raises ValueError if it is empty."""
-    return key_of(text)
+    return as_key(text)
 
 
 cdef bytes prefix_end(bytes prefix):
@@ -62,35 +65,41 @@ cpdef tuple span(object start, object end, object prefix):
     if prefix is not None:
         if start is not None or end is not None:
             raise ValueError("a prefix cannot be combined with a key, a start or an end")
-        first = bytes_of(prefix, "prefix")
+        first = as_bytes(prefix, "prefix")
         return first or OPEN_END, prefix_end(first)
-    first = OPEN_END if start is None else bytes_of(start, "start")
-    last = OPEN_END if end is None else bytes_of(end, "end")
+    first = OPEN_END if start is None else as_bytes(start, "start")
+    last = OPEN_END if end is None else as_bytes(end, "end")
     if not last:
         raise ValueError("the end is empty; expected a key, or None for no end")
     return first or OPEN_END, last
 
 
 cpdef tuple selection(object key, object end, object prefix):
-    """Like ``span``, but a key without an end is that key alone (range_end None), and a key or a prefix is required."""
+    """Return etcd's (key, range_end) as ``span`` does, except that a key without an end selects only that key (range_end is None).
+
+    Raises TypeError if neither a key nor a prefix is given.
+    """
     if prefix is None:
         if key is None:
             raise TypeError('expected a key or a prefix; prefix="" selects all keys')
         if end is None:
-            return key_of(key), None
+            return as_key(key), None
     return span(key, end, prefix)
 
 
 @cython.final
 cdef class KeyValues(list):
-    """A list of key-values in key order. ``revision`` is the store's when it was read; ``total`` counts the range without the limit."""
+    """The result of a range read: a list of ``KeyValue`` in key order.
+
+    ``revision`` is the store's revision at the time of the read. ``total`` is the number of keys in the range, regardless of the limit.
+    """
 
     cdef readonly int64_t revision
     cdef readonly Py_ssize_t total
 
 
 cpdef KeyValues key_values(list records, int64_t revision, Py_ssize_t total):
-    """Return the result of a range."""
+    """Build a ``KeyValues`` from a list of records."""
     cdef KeyValues found = KeyValues.__new__(KeyValues)
     (<list> found).extend(records)
     found.revision = revision
@@ -99,14 +108,14 @@ cpdef KeyValues key_values(list records, int64_t revision, Py_ssize_t total):
 
 
 cdef class PlainCalls:
-    """``put``, ``get``, ``range`` and ``delete`` on the store of a ``kubesim.etcd.state.State``."""
+    """A base class of ``kubesim.Store`` whose methods go directly to the MVCC store of ``state``, a ``kubesim.etcd.state.State``."""
 
     cdef RevisionStore store
-    cdef object put_leased
+    cdef object put_with_lease
 
     def __init__(self, state):
         self.store = state.store
-        self.put_leased = state.put
+        self.put_with_lease = state.put
 
     @property
     def revision(self):
@@ -115,20 +124,20 @@ cdef class PlainCalls:
 
     def put(self, key, value, *, lease=None):
         """Write a key and return the new revision. With a ``lease``, the key is deleted when the lease ends."""
-        cdef bytes name = key_of(key)
-        cdef bytes content = bytes_of(value, "value")
+        cdef bytes name = as_key(key)
+        cdef bytes content = as_bytes(value, "value")
         if lease is not None:
-            return self.put_leased(name, content, PyNumber_Index(lease))
+            return self.put_with_lease(name, content, PyNumber_Index(lease))
         cdef KeyValue record = KeyValue.__new__(KeyValue)
         return self.store.write(record, self.store.index.find(name), name, content, 0, False)
 
     def get(self, key, *, revision=0):
         """Return the key's ``KeyValue``, now or at a ``revision``; None if it does not exist."""
-        cdef bytes name = key_of(key)
+        cdef bytes name = as_key(key)
         if revision is not NOW:
             return self.store.get(name, PyNumber_Index(revision))
-        cdef KeyValue record = self.store.head(name)
-        return None if record is None or record.version == 0 else record
+        cdef KeyValue record = self.store.newest_record(name)
+        return None if record is None or record.version == 0 else record  # version 0 marks a delete
 
     def range(self, start=None, end=None, *, prefix=None, revision=0, limit=0):
         """Return the keys in [start, end), or those with a ``prefix``, in key order, now or at a ``revision``."""
@@ -140,7 +149,7 @@ cdef class PlainCalls:
         """Delete a key, the keys in [key, end), or those with a ``prefix``, in one revision. Return how many there were."""
         cdef DeleteResult done
         if end is None and prefix is None and key is not None:
-            return 1 if self.store.delete(key_of(key)) else 0
+            return 1 if self.store.delete(as_key(key)) else 0
         first, range_end = selection(key, end, prefix)
         done = self.store.delete_range(first, range_end)
         return done.deleted

@@ -1,3 +1,5 @@
+"""Type stubs for the records of the MVCC store. The .pyx file of the same name has the documentation."""
+
 from typing import Any
 
 class KeyValue:

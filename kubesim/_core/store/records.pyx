@@ -1,30 +1,35 @@
 """The records of the MVCC store: one immutable ``KeyValue`` for each write.
 
-The same object is the result of ``get`` and ``range``, the event that a watcher reads from the log, and a link in its key's history. So a
-read allocates nothing, and an event costs one reference per watcher. A value is any Python object, or a ``Draft`` that builds one.
+The same object is the result of ``get`` and ``range``, the event that a watcher reads from the log of changes, and a link in its key's
+history. So a read allocates nothing, and an event costs one reference per watcher. A value is any Python object, or a ``LazyValue`` that
+builds one on first use.
 """
 
 cimport cython
 from libc.stdint cimport int64_t
 
 
-cdef class Draft:
-    """A value that is built when it is first read, as most Events never are. Neither it nor its value may be in a reference cycle."""
+cdef class LazyValue:
+    """A stored value that is built when it is first read. It is used for Kubernetes Events, most of which are never read.
 
-    cdef object made(self, int64_t revision):
+    Neither this object nor the value that it builds may be part of a reference cycle, because the garbage collector may not track its
+    record.
+    """
+
+    cdef object build(self, int64_t revision):
         """Build the value as it was written at this revision."""
         raise NotImplementedError
 
-    cdef object constant(self, str field):
-        """A field of the value that is known without building it."""
+    cdef object constant_field(self, str field):
+        """Return a top-level field that is known without building the value, such as ``kind``."""
         raise NotImplementedError
 
 
 cdef object value_of(KeyValue record):
-    """``KeyValue.value``. A cdef method would add a vtable pointer to every record."""
-    if isinstance(record.held, Draft):
-        record.held = (<Draft> record.held).made(record.mod_revision)
-    return record.held
+    """Return a record's value, building it if it is lazy. This is not a cdef method, which would add a vtable pointer to each record."""
+    if isinstance(record.stored_value, LazyValue):
+        record.stored_value = (<LazyValue> record.stored_value).build(record.mod_revision)
+    return record.stored_value
 
 
 @cython.final
@@ -42,7 +47,7 @@ cdef class KeyValue:
 
     @property
     def revision(self):
-        """The revision of this change; ``mod_revision`` by its name in a log."""
+        """The revision of this change. This is an alias of ``mod_revision``, for records that are used as watch events."""
         return self.mod_revision
 
     @property
@@ -58,8 +63,8 @@ cdef class KeyValue:
     def __repr__(self):
         if self.version == 0:
             return f"<{self.key!r} deleted at {self.mod_revision}.{self.sub}>"
-        if type(self.held) is bytes:
-            shown = f"{self.held[:40]!r}..." if len(self.held) > 40 else repr(self.held)
+        if type(self.stored_value) is bytes:
+            shown = f"{self.stored_value[:40]!r}..." if len(self.stored_value) > 40 else repr(self.stored_value)
             return f"<{self.key!r} = {shown}, version {self.version} at {self.mod_revision}.{self.sub}>"
         return f"<{self.key!r} version {self.version} at {self.mod_revision}.{self.sub}>"
 
@@ -70,7 +75,7 @@ def record_of(
     """Build a record that was read from a file or the network, for ``RevisionStore.load``."""
     cdef KeyValue record = KeyValue.__new__(KeyValue)
     record.key = key
-    record.held = value
+    record.stored_value = value
     record.create_revision = create_revision
     record.mod_revision = mod_revision
     record.version = version
@@ -81,7 +86,11 @@ def record_of(
 
 @cython.final
 cdef class RangeResult:
-    """``kvs`` in key order, the ``count`` of all keys in the range, ``more`` if the limit was reached, and the store's ``revision``."""
+    """The result of a range read.
+
+    ``kvs`` are the records in key order, and ``count`` is the number of keys in the range regardless of the limit. ``more`` says whether
+    the limit cut the result short. ``revision`` is the store's current revision.
+    """
 
     def __repr__(self):
         return f"<RangeResult {len(self.kvs)} of {self.count} at {self.revision}>"
@@ -95,4 +104,4 @@ cdef class DeleteResult:
         return f"<DeleteResult {self.deleted} at {self.revision}>"
 
 
-Change = KeyValue
+Change = KeyValue  # the name for a record that is read from the log of changes

@@ -1,3 +1,5 @@
+"""Type stubs for the MVCC store. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Callable
 
 from kubesim._core.store.records import Change, DeleteResult, KeyValue, RangeResult

@@ -1,9 +1,10 @@
 """The MVCC store: every revision of every key, and the log of changes.
 
-Keys are non-empty bytes. Values are any Python objects, and are not inspected. Each write is one record (``records.pyx``).
+Keys are non-empty bytes. Values are any Python objects, and are not inspected. Each write is one record (``records.pyx``), and a
+record with version 0 is a delete. A ``LazyValue`` is a value that is built when it is first read.
 
-- ``KeyIndex`` gives each key a slot, and ``heads[slot]`` is the key's newest record. A key with a lease is sorted into the index only when
-  a range needs it, since most expire first.
+- ``KeyIndex`` gives each key a small number, its slot, and ``heads[slot]`` is the key's newest record. A key with a lease is sorted into
+  the index only when a range read needs it, since most such keys expire first.
 - ``log`` has the records in (revision, sub-revision) order. Watchers read slices of it.
 - A read at an old revision walks back from the newest record over ``older`` and ``skip`` links. There is one skip link per record, chosen
   so that any record is found in O(log n) steps (Myers, "An applicative random-access stack", 1983).
@@ -13,8 +14,8 @@ Upstream: etcd ``server/storage/mvcc`` (index.go, key_index.go, kvstore.go). Lea
 ``kubesim.etcd``.
 
 For Python's garbage collector: records and values are referenced only from lists and other records, and ``KeyIndex`` owns only bytes. A
-record whose value cannot be in a cycle (bytes, a Draft) is untracked, as CPython does with tuples. The trashcan mechanism keeps the freeing
-of a long history from overflowing the stack.
+record whose value cannot be in a cycle (bytes, a LazyValue) is untracked, as CPython does with tuples. CPython's trashcan mechanism keeps
+the freeing of a long history from overflowing the stack.
 """
 
 cimport cython
@@ -24,13 +25,13 @@ from cpython.ref cimport PyObject
 from libc.stdint cimport int64_t
 
 from kubesim._core.store.key_index cimport Cursor, Entry, KeyIndex, Leaf
-from kubesim._core.store.records cimport DeleteResult, Draft, KeyValue, RangeResult
+from kubesim._core.store.records cimport DeleteResult, LazyValue, KeyValue, RangeResult
 
 from kubesim.errors import PicklableError
 
 
 cdef extern from "Python.h":
-    bint has_collector "PyObject_IS_GC"(object) noexcept
+    bint is_gc_type "PyObject_IS_GC"(object) noexcept
     bint is_tracked "PyObject_GC_IsTracked"(object) noexcept
     void untrack "PyObject_GC_UnTrack"(PyObject*) noexcept
 
@@ -55,19 +56,22 @@ class FutureRevision(PicklableError):
 
 @cython.final
 cdef class Listener:
-    """Calls its function at the next write, and then not until it is armed again. With ``skips_drafts``, writes of a Draft do not count."""
+    """A one-shot callback: its function is called at the next write, and then not until ``arm`` is called again.
+
+    If ``skips_drafts`` is set, the write of a ``LazyValue`` outside a transaction does not trigger it.
+    """
 
     def arm(self):
         """Call the function at the next write. Does nothing when armed already."""
         if not self.is_armed and self.store is not None:
             self.is_armed = True
-            self.store.armed.append(self)
+            self.store.armed_listeners.append(self)
 
     def close(self):
-        """Stop listening for good."""
+        """Stop listening permanently."""
         if self.is_armed:
             self.is_armed = False
-            self.store.armed.remove(self)
+            self.store.armed_listeners.remove(self)
         self.store = None
 
 
@@ -95,12 +99,12 @@ cdef class RevisionStore:
         self.index = KeyIndex()
         self.heads = []
         self.log = []
-        self.armed = []
+        self.armed_listeners = []
         self.compact_listeners = []
         self.log_start = 0
         self.revision = 1
         self.compact_revision = -1
-        self.is_open = False
+        self.in_transaction = False
         self.sub = 0
 
     def __len__(self):
@@ -110,13 +114,13 @@ cdef class RevisionStore:
     # -- reads
 
     def get(self, bytes key not None, int64_t revision=0):
-        """Return the key-value of ``key`` at ``revision`` (0: now), or None. O(1) now, O(log n) of the key's n records before.
+        """Return the key-value of ``key`` at ``revision`` (0: the current one), or None. Raises Compacted, FutureRevision.
 
-        Raises Compacted, FutureRevision.
+        A current read is O(1). A read at an old revision is O(log n) in the number of the key's records.
         """
         cdef KeyValue record
-        revision = self.readable(revision)
-        record = self.head(key)
+        revision = self.check_read_revision(revision)
+        record = self.newest_record(key)
         if revision:
             record = self.at_revision(record, revision)
         return None if record is None or record.version == 0 else record
@@ -131,22 +135,23 @@ cdef class RevisionStore:
         cdef RangeResult result = RangeResult.__new__(RangeResult)
         cdef Cursor start, stop
         cdef KeyValue record
-        revision = self.readable(revision)
-        result.revision = self.revision + (self.is_open and self.sub > 0)
+        revision = self.check_read_revision(revision)
+        # An open transaction that has written something reads at the revision that it will commit.
+        result.revision = self.revision + (self.in_transaction and self.sub > 0)
         if range_end is None:
             record = self.get(key, revision)
             result.kvs = [] if record is None or count_only else [record]
             result.count = 0 if record is None else 1
             return result
-        self.bounds(key, range_end, &start, &stop)
+        self.seek_range(key, range_end, &start, &stop)
         if revision:
-            result.kvs = [] if count_only else self.collect_old(start, stop, limit, revision)
+            result.kvs = [] if count_only else self.collect_at_revision(start, stop, limit, revision)
             if limit <= 0 and not count_only:
                 result.count = PyList_GET_SIZE(result.kvs)
             else:
-                result.count = self.count_old(start, stop, key, range_end, revision)
+                result.count = self.count_at_revision(start, stop, key, range_end, revision)
         else:
-            result.kvs = [] if count_only else self.collect_head(start, stop, limit)
+            result.kvs = [] if count_only else self.collect_current(start, stop, limit)
             result.count = self.index.live_between(start, stop)
         result.more = not count_only and result.count > PyList_GET_SIZE(result.kvs)
         return result
@@ -154,7 +159,7 @@ cdef class RevisionStore:
     def leased(self, list keys not None, int64_t lease):
         """Return those of ``keys`` that are now attached to this lease, in the given order. O(keys)."""
         cdef KeyValue record
-        return [key for key in keys if (record := self.head(key)) is not None and record.version and record.lease == lease]
+        return [key for key in keys if (record := self.newest_record(key)) is not None and record.version and record.lease == lease]
 
     def changes(self, int64_t after_revision, Py_ssize_t limit=0):
         """Return the committed changes after a revision, in (revision, sub-revision) order.
@@ -164,7 +169,9 @@ cdef class RevisionStore:
         """
         if after_revision + 1 < self.compact_revision:
             raise Compacted(after_revision + 1, self.compact_revision)
-        cdef Py_ssize_t start = self.place_after(after_revision), size = PyList_GET_SIZE(self.log) - self.sub, stop = size
+        cdef Py_ssize_t start = self.log_index_after(after_revision)
+        cdef Py_ssize_t size = PyList_GET_SIZE(self.log) - self.sub  # without the changes of an open transaction
+        cdef Py_ssize_t stop = size
         if limit > 0 and stop - start > limit:
             stop = start + limit
             while stop < size and (<KeyValue> PyList_GET_ITEM(self.log, stop)).sub > 0:
@@ -179,10 +186,13 @@ cdef class RevisionStore:
         return self.write(record, self.index.find(key), key, value, lease, False)
 
     def put_if(self, bytes key not None, object value, int64_t mod_revision, int64_t lease=0):
-        """Store ``value`` if the key's mod revision is ``mod_revision`` (0: it does not exist). Return the new revision, or else 0."""
-        return self.replace(key, value, mod_revision, lease)
+        """Store ``value`` if the key's mod revision is ``mod_revision`` (0: the key must not exist).
 
-    cdef int64_t replace(self, bytes key, object value, int64_t mod_revision, int64_t lease) except -1:
+        Return the new revision, or 0 if the comparison fails.
+        """
+        return self.compare_and_put(key, value, mod_revision, lease)
+
+    cdef int64_t compare_and_put(self, bytes key, object value, int64_t mod_revision, int64_t lease) except -1:
         cdef KeyValue record = KeyValue.__new__(KeyValue)
         cdef Entry* entry = self.index.find(key)
         if mod_revision_of(entry) != mod_revision:
@@ -196,7 +206,7 @@ cdef class RevisionStore:
         return self.write(record, entry, key, None, 0, True) if mod_revision_of(entry) else 0
 
     def delete_if(self, bytes key not None, int64_t mod_revision):
-        """Delete the key if its mod revision is ``mod_revision``. Return the revision, 0 when it is not or the key does not exist."""
+        """Delete the key if it exists and its mod revision is ``mod_revision``. Return the new revision, or else 0."""
         cdef KeyValue record = KeyValue.__new__(KeyValue)
         cdef Entry* entry = self.index.find(key)
         cdef int64_t found = mod_revision_of(entry)
@@ -205,20 +215,23 @@ cdef class RevisionStore:
     def delete_range(self, bytes key not None, bytes range_end=None):
         """Delete the keys of the range (as in ``range``) as one revision. O(log n per key)."""
         cdef DeleteResult result = DeleteResult.__new__(DeleteResult)
-        cdef bint was_open = self.is_open
+        cdef bint was_in_transaction = self.in_transaction
         cdef KeyValue previous, record
         result.previous = self.range(key, range_end).kvs
         result.deleted = PyList_GET_SIZE(result.previous)
-        self.is_open = True
+        self.in_transaction = True
         for previous in result.previous:
             record = KeyValue.__new__(KeyValue)
             self.write(record, self.index.find(previous.key), previous.key, None, 0, True)
-        self.is_open = was_open
-        result.revision = self.revision + (self.sub > 0) if was_open else self.commit_now()
+        self.in_transaction = was_in_transaction
+        result.revision = self.revision + (self.sub > 0) if was_in_transaction else self.finish_revision()
         return result
 
     def follow(self, list changes not None):
-        """Replicate the next changes of another store: whole revisions, in order. Raises AssertionError at a gap. O(changes)."""
+        """Apply the next changes of another store, so that this one is its replica. O(changes).
+
+        ``changes`` must be whole revisions, in order. Raises AssertionError if one is missing.
+        """
         cdef KeyValue change, record
         cdef Entry* entry
         cdef Py_ssize_t i, count = PyList_GET_SIZE(changes)
@@ -227,27 +240,27 @@ cdef class RevisionStore:
             change = changes[i]
             record = KeyValue.__new__(KeyValue)
             entry = self.index.find(change.key)
-            follows = change.mod_revision == self.revision + 1 and change.sub == self.sub and (change.version or entry is not NULL)
-            assert follows, f"{change!r} follows revision {self.revision} in a copy"
+            is_next = change.mod_revision == self.revision + 1 and change.sub == self.sub and (change.version or entry is not NULL)
+            assert is_next, f"{change!r} follows revision {self.revision} in a copy"
             is_last = i + 1 == count or (<KeyValue> changes[i + 1]).sub == 0
-            self.is_open = self.sub > 0 or not is_last  # one of several in its revision
-            self.write(record, entry, change.key, change.held, change.lease, change.version == 0)
-            if is_last and self.is_open:
-                self.is_open = False
-                self.commit_now()
+            self.in_transaction = self.sub > 0 or not is_last  # true if the revision has several changes
+            self.write(record, entry, change.key, change.stored_value, change.lease, change.version == 0)
+            if is_last and self.in_transaction:
+                self.in_transaction = False
+                self.finish_revision()
 
     def begin(self):
         """Start a transaction: all writes until ``commit`` share one revision. Raises ValueError if one is open."""
-        if self.is_open:
+        if self.in_transaction:
             raise ValueError("a transaction is open: commit it before the next one begins")
-        self.is_open = True
+        self.in_transaction = True
 
     def commit(self):
         """End the transaction and return the revision, a new one if anything was written. Raises ValueError if none is open."""
-        if not self.is_open:
+        if not self.in_transaction:
             raise ValueError("no transaction is open: begin one before the commit")
-        self.is_open = False
-        return self.commit_now()
+        self.in_transaction = False
+        return self.finish_revision()
 
     def compact(self, int64_t revision):
         """Discard the history before ``revision``. O(changes discarded).
@@ -256,30 +269,30 @@ cdef class RevisionStore:
         changes from ``revision`` on, so that a watch can start there. Raises Compacted, FutureRevision, and ValueError inside a
         transaction.
         """
-        if self.is_open:
+        if self.in_transaction:
             raise ValueError("a transaction is open: commit it before compacting")
         if revision <= self.compact_revision:
             raise Compacted(revision, self.compact_revision)
         if revision > self.revision:
             raise FutureRevision(revision, self.revision)
-        cdef Py_ssize_t dropped = self.place_after(revision - 1), i, slot
+        cdef Py_ssize_t dropped_count = self.log_index_after(revision - 1), i, slot
         cdef KeyValue record
         cdef Entry* entry
         for function in self.compact_listeners:
             function()
         self.compact_revision = revision
-        for i in range(self.place_after(revision)):
-            # Oldest first, so that each cut frees one record and not a chain.
+        for i in range(self.log_index_after(revision)):
+            # Go oldest first, so that cutting a link frees one record and not a whole chain.
             record = <KeyValue> PyList_GET_ITEM(self.log, i)
             record.older = None
-            if record.version == 0 and i < dropped:
+            if record.version == 0 and i < dropped_count:
                 entry = self.index.find(record.key)
                 if entry is not NULL and entry.newest == <PyObject*> record:
                     slot = entry.slot
                     self.index.remove(slot)
                     self.heads[slot] = None
-        del self.log[:dropped]
-        self.log_start += dropped
+        del self.log[:dropped_count]
+        self.log_start += dropped_count
 
     # -- listeners
 
@@ -298,14 +311,14 @@ cdef class RevisionStore:
 
     cdef int notify(self, object value) except -1:
         """Call the armed listeners. ``value`` is what was written; None for a delete or a transaction."""
-        cdef list armed = self.armed
+        cdef list armed = self.armed_listeners
         cdef Listener listener
-        if not isinstance(value, Draft):
-            self.armed = []
+        if not isinstance(value, LazyValue):
+            self.armed_listeners = []
         elif len(armed) == 1 and (<Listener> armed[0]).skips_drafts:
             return 0
         else:
-            self.armed = [listener for listener in armed if listener.skips_drafts]
+            self.armed_listeners = [listener for listener in armed if listener.skips_drafts]
             armed = [listener for listener in armed if not listener.skips_drafts]
         for listener in armed:
             listener.is_armed = False
@@ -316,16 +329,16 @@ cdef class RevisionStore:
 
     # -- internals
 
-    cdef int64_t commit_now(self) except -1:
+    cdef int64_t finish_revision(self) except -1:
         if self.sub:
             self.sub = 0
             self.revision += 1
-            if PyList_GET_SIZE(self.armed):
+            if PyList_GET_SIZE(self.armed_listeners):
                 self.notify(None)
         return self.revision
 
-    cdef int64_t readable(self, int64_t revision) except -1:
-        """Check the revision of a read. Returns it, or 0 if the newest records are the right ones."""
+    cdef int64_t check_read_revision(self, int64_t revision) except -1:
+        """Validate the revision of a read. Return it, or 0 if the read can use each key's newest record."""
         if revision <= 0:
             return 0
         if revision >= self.revision:
@@ -336,31 +349,33 @@ cdef class RevisionStore:
             raise Compacted(revision, self.compact_revision)
         return revision
 
-    cdef KeyValue head(self, object key):
+    cdef KeyValue newest_record(self, object key):
         cdef Entry* entry = self.index.find(key)
         return None if entry is NULL else <KeyValue> entry.newest
 
     cdef KeyValue at_revision(self, KeyValue record, int64_t revision):
-        """The newest record of the chain at or below ``revision``, None when there is none. A skip that overshoots is not taken."""
-        cdef KeyValue back
-        cdef int64_t overshoots
+        """Walk back from ``record`` to the key's newest record at or below ``revision``. Return None if there is none."""
+        cdef KeyValue skip_target
+        cdef int64_t too_old_position
         if record is None or record.mod_revision <= revision:
             return record
-        # A change raises the revision by at most one, so positions up to this one are certainly too old, and need not be read.
-        overshoots = self.log_start + revision - (<KeyValue> PyList_GET_ITEM(self.log, 0)).mod_revision
+        # A change raises the revision by at most one. So a skip link to this log position or an earlier one certainly leads to a record at
+        # or below ``revision``, and may pass the wanted record. Such a link is rejected without reading its target.
+        too_old_position = self.log_start + revision - (<KeyValue> PyList_GET_ITEM(self.log, 0)).mod_revision
         while record is not None and record.mod_revision > revision:
-            if record.skip_length > 1 and record.skip > overshoots:
-                back = <KeyValue> PyList_GET_ITEM(self.log, record.skip - self.log_start)
-                if back.mod_revision > revision:
-                    record = back
+            if record.skip_length > 1 and record.skip > too_old_position:
+                skip_target = <KeyValue> PyList_GET_ITEM(self.log, record.skip - self.log_start)
+                if skip_target.mod_revision > revision:
+                    record = skip_target
                     continue
             record = record.older
         return record
 
     cdef int64_t write(self, KeyValue record, Entry* entry, bytes key, object value, int64_t lease, bint is_delete) except -1:
-        """Fill in ``record`` as the next change of ``key``, whose entry is NULL when it is new, and return its revision.
+        """Fill in the blank ``record`` as the next change of ``key``, and return its revision. ``entry`` is NULL for a new key.
 
-        The caller allocates the record before it looks up the entry: allocating may run the garbage collector, and so code that writes.
+        The caller must allocate the record before it looks up the entry. Allocating may run the garbage collector, and a finalizer that
+        writes to the store would invalidate the entry.
         """
         cdef KeyValue older = None
         cdef int64_t revision = self.revision + 1
@@ -384,12 +399,12 @@ cdef class RevisionStore:
             else:
                 record.version = older.version + 1
                 record.create_revision = older.create_revision
-        record.held = value
+        record.stored_value = value
         record.lease = lease
         record.mod_revision = revision
         record.sub = self.sub
-        record.place = self.log_start + PyList_GET_SIZE(self.log)
-        self.link(record, older)
+        record.log_position = self.log_start + PyList_GET_SIZE(self.log)
+        self.set_skip_link(record, older)
         if entry is not NULL:
             entry.newest = <PyObject*> record
             self.heads[entry.slot] = record
@@ -400,32 +415,38 @@ cdef class RevisionStore:
             else:
                 self.heads[slot] = record
         self.log.append(record)
-        if self.is_open:
+        if self.in_transaction:
             self.sub += 1
             return revision
         self.revision = revision
-        if PyList_GET_SIZE(self.armed):
+        if PyList_GET_SIZE(self.armed_listeners):
             self.notify(value)
         return revision
 
-    cdef int link(self, KeyValue record, KeyValue older) except -1:
-        """Set the skip link. It spans the two previous skips if they are equally long, and otherwise one record."""
-        cdef KeyValue back
+    cdef int set_skip_link(self, KeyValue record, KeyValue older) except -1:
+        """Set the record's skip link, and untrack the record from the garbage collector if it cannot be in a cycle.
+
+        The link spans the two previous skip links if they are equally long. Otherwise it points to the previous record.
+        """
+        cdef KeyValue skip_target
         record.skip = -1
         if older is not None:
-            record.skip = older.place
+            record.skip = older.log_position
             record.skip_length = 1
             if older.skip >= self.log_start:
-                back = <KeyValue> PyList_GET_ITEM(self.log, older.skip - self.log_start)
-                if back.skip_length == older.skip_length:
-                    record.skip = back.skip
+                skip_target = <KeyValue> PyList_GET_ITEM(self.log, older.skip - self.log_start)
+                if skip_target.skip_length == older.skip_length:
+                    record.skip = skip_target.skip
                     record.skip_length = 1 + 2 * older.skip_length
-        if not has_collector(record.held) and (older is None or not is_tracked(older)):
+        if not is_gc_type(record.stored_value) and (older is None or not is_tracked(older)):
             untrack(<PyObject*> record)
         return 0
 
-    cdef Py_ssize_t place_after(self, int64_t revision) except -1:
-        """The index in ``log`` of the first change after ``revision``. An exponential search from the end, since watchers are near it."""
+    cdef Py_ssize_t log_index_after(self, int64_t revision) except -1:
+        """Return the index in ``log`` of the first change after ``revision``.
+
+        This is an exponential search from the end, because watchers are usually near the end.
+        """
         cdef Py_ssize_t high = PyList_GET_SIZE(self.log), low, step, middle
         if revision >= self.revision and self.sub == 0:
             return high
@@ -446,7 +467,7 @@ cdef class RevisionStore:
 
     # -- ranges
 
-    cdef int bounds(self, object key, object range_end, Cursor* start, Cursor* stop) except -1:
+    cdef int seek_range(self, object key, object range_end, Cursor* start, Cursor* stop) except -1:
         if PyBytes_GET_SIZE(key) == 0:
             raise ValueError("the key is empty: a range over everything starts at b'\\0'")
         cdef bint to_end = PyBytes_GET_SIZE(range_end) == 1 and PyBytes_AS_STRING(range_end)[0] == 0
@@ -455,7 +476,7 @@ cdef class RevisionStore:
         stop[0] = self.index.end() if to_end else self.index.seek(PyBytes_AS_STRING(range_end), PyBytes_GET_SIZE(range_end))
         return 0
 
-    cdef list collect_head(self, Cursor start, Cursor stop, Py_ssize_t limit):
+    cdef list collect_current(self, Cursor start, Cursor stop, Py_ssize_t limit):
         """The live records between the cursors, at most ``limit``."""
         cdef KeyIndex index = self.index
         cdef list found = []
@@ -473,7 +494,7 @@ cdef class RevisionStore:
             start.position = 0
         return found
 
-    cdef list collect_old(self, Cursor start, Cursor stop, Py_ssize_t limit, int64_t revision):
+    cdef list collect_at_revision(self, Cursor start, Cursor stop, Py_ssize_t limit, int64_t revision):
         """The records between the cursors that existed at ``revision``, at most ``limit``."""
         cdef KeyIndex index = self.index
         cdef list found = []
@@ -493,15 +514,15 @@ cdef class RevisionStore:
             start.position = 0
         return found
 
-    cdef Py_ssize_t count_old(self, Cursor start, Cursor stop, object key, object range_end, int64_t revision) except -1:
+    cdef Py_ssize_t count_at_revision(self, Cursor start, Cursor stop, object key, object range_end, int64_t revision) except -1:
         """Count the keys of the range at ``revision``: the present ones, less those created since, plus those deleted since."""
         cdef Py_ssize_t total = self.index.live_between(start, stop), i
         cdef bint to_end = (<bytes> range_end) == b"\0"
         cdef KeyValue record
-        for i in range(self.place_after(revision), PyList_GET_SIZE(self.log)):
+        for i in range(self.log_index_after(revision), PyList_GET_SIZE(self.log)):
             record = <KeyValue> PyList_GET_ITEM(self.log, i)
             if record.version <= 1 and record.key >= <bytes> key and (to_end or record.key < <bytes> range_end):
-                total += 1 - 2 * record.version
+                total += 1 - 2 * record.version  # +1 for a delete (version 0), -1 for a creation (version 1)
         return total
 
     # -- snapshots
@@ -513,25 +534,25 @@ cdef class RevisionStore:
         """
         cdef KeyValue record
         cdef list found = []
-        if self.is_open:
+        if self.in_transaction:
             raise ValueError("a transaction is open: commit it before the dump")
-        for record in self.collect_slots():
+        for record in self.newest_records():
             while record.older is not None:
                 record = record.older
-            if record.place < self.log_start:
+            if record.log_position < self.log_start:
                 found.append(record)
         found += self.log
         return found
 
     def load(self, list records, int64_t revision, int64_t compact_revision):
-        """Fill a new store with another's ``dump``, ``revision`` and ``compact_revision``. O(n log n).
+        """Fill a new store from the ``dump``, ``revision`` and ``compact_revision`` of another store. O(n log n).
 
-        Raises ValueError when something was written before.
+        Raises ValueError if this store has been written to.
         """
         cdef KeyValue source, record, older
         cdef Entry* entry
         cdef Py_ssize_t slot
-        if self.revision != 1 or self.is_open or self.index.key_count():
+        if self.revision != 1 or self.in_transaction or self.index.key_count():
             raise ValueError("the store has contents: load fills a fresh one")
         for source in records:
             if source.mod_revision < compact_revision:
@@ -555,22 +576,22 @@ cdef class RevisionStore:
                 if source.mod_revision > compact_revision:
                     record.older = older
             self.index.set_live(slot, source.version > 0)
-            record.held = source.held
+            record.stored_value = source.stored_value
             record.lease = source.lease
             record.mod_revision = source.mod_revision
             record.create_revision = source.create_revision
             record.version = source.version
             record.sub = source.sub
-            record.place = i
-            self.link(record, record.older)
-            if record.place >= self.log_start:
+            record.log_position = i
+            self.set_skip_link(record, record.older)
+            if record.log_position >= self.log_start:
                 self.log.append(record)
         self.revision = revision
         self.compact_revision = compact_revision
-        if PyList_GET_SIZE(self.armed):
+        if PyList_GET_SIZE(self.armed_listeners):
             self.notify(None)
 
-    cdef list collect_slots(self):
+    cdef list newest_records(self):
         """Each key's newest record in key order, deletes included."""
         self.index.sort_range(b"", None)
         cdef Cursor at = self.index.seek(b"", 0)
@@ -603,9 +624,9 @@ cdef class RevisionStore:
         before = (max(self.compact_revision - 1, 1), 0)
         for i, record in enumerate(self.log):
             here = (record.mod_revision, record.sub)
-            follows = here == (before[0], before[1] + 1) or here == (before[0] + 1, 0) or (i == 0 and here == (self.compact_revision, 0))
-            assert follows or (i == 0 and here == (self.compact_revision + 1, 0)), f"change {here} follows {before} in the log"
-            assert record.place == self.log_start + i, f"{record!r} is at {self.log_start + i}, not at {record.place}"
+            is_next = here == (before[0], before[1] + 1) or here == (before[0] + 1, 0) or (i == 0 and here == (self.compact_revision, 0))
+            assert is_next or (i == 0 and here == (self.compact_revision + 1, 0)), f"change {here} follows {before} in the log"
+            assert record.log_position == self.log_start + i, f"{record!r} is at {self.log_start + i}, not at {record.log_position}"
             before = here
         if self.log:
             assert before[0] == self.revision + (self.sub > 0), f"the log ends at {before}, the store at {self.revision}"
@@ -622,17 +643,19 @@ cdef class RevisionStore:
             older = record.older
             assert record.key == key, f"{record!r} in the chain of {key!r}"
             count += record.mod_revision > self.compact_revision
-            assert record.place < self.log_start or self.log[record.place - self.log_start] is record, f"{record!r} is not in the log"
+            if record.log_position >= self.log_start:
+                assert self.log[record.log_position - self.log_start] is record, f"{record!r} is not in the log"
             if older is not None:
                 assert (older.mod_revision, older.sub) < (record.mod_revision, record.sub), f"{older!r} before {record!r}"
                 assert record.mod_revision > self.compact_revision, f"{record!r} was compacted and keeps {older!r}"
             if record.version == 0:
-                assert (record.held, record.create_revision, record.lease) == (None, 0, 0), f"{record!r} has contents"
+                assert (record.stored_value, record.create_revision, record.lease) == (None, 0, 0), f"{record!r} has contents"
                 assert older is None or older.version > 0, f"{record!r} deletes what {older!r} has deleted"
             elif record.version == 1:
                 assert record.create_revision == record.mod_revision, f"{record!r} was created at {record.create_revision}"
                 assert older is None or older.version == 0, f"{record!r} is new after {older!r}"
             elif older is not None:
-                assert record.version == older.version + 1 and record.create_revision == older.create_revision, f"{record!r} after {older!r}"
+                assert record.version == older.version + 1, f"{record!r} after {older!r}"
+                assert record.create_revision == older.create_revision, f"{record!r} after {older!r}"
             record = older
         return count

@@ -1,3 +1,3 @@
-"""See arenas.pyx."""
+"""Type stubs for huge page allocation. The .pyx file of the same name has the documentation."""
 
 def use_large_pages() -> bool: ...

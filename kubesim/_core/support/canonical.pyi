@@ -1,3 +1,5 @@
+"""Type stubs for the check that a manifest value needs no decoding. The .pyx file of the same name has the documentation."""
+
 from collections.abc import Callable
 from typing import Any
 

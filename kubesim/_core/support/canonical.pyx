@@ -1,6 +1,7 @@
-"""Recognise the parts of a manifest in which decoding has nothing to report or change, so that ``api/schema.py`` can skip them.
+"""A fast check that a value in a manifest is *canonical*: valid, and already in the form in which the apiserver stores it.
 
-False is always a safe answer. The reference is ``schema.check`` and ``schema.clean`` without it (``tests/api/test_canonical.py``).
+``api/schema.py`` skips its slower checking and cleaning of such values. False is always a safe result, because the full code then runs.
+``tests/api/test_canonical.py`` compares ``schema.check`` and ``schema.clean`` with and without this shortcut.
 """
 
 cdef enum:
@@ -8,7 +9,11 @@ cdef enum:
 
 
 cdef class CanonicalForm:
-    """``definition(name)`` gives a published ``schema.Definition`` or None; ``quantity(text)`` the canonical text or ValueError."""
+    """Checks values against the OpenAPI schema.
+
+    ``definition(name)`` returns the ``schema.Definition`` of a built-in type, or None. ``quantity(text)`` returns the canonical form of a
+    resource quantity, or raises ValueError.
+    """
 
     cdef object definition, quantity
 
@@ -18,31 +23,32 @@ cdef class CanonicalForm:
 
     def holds(self, value, field):
         """Whether ``value`` is certainly valid for a ``schema.Field`` and already as the apiserver stores it."""
-        return self.walk(value, field, 0)
+        return self.is_canonical_value(value, field, 0)
 
-    cdef bint walk(self, object value, object field, int depth) except -1:
+    cdef bint is_canonical_value(self, object value, object field, int depth) except -1:
+        # The type codes: s string, x int or string, q quantity, i int32, l int64, b boolean, a list, m map, @ a named definition.
         cdef str code = field.code
-        if not value or depth > DEPTH_MAX:  # whether a zero is kept depends on the field
+        if not value or depth > DEPTH_MAX:  # zero values need the full code, because some fields drop them
             return False
         if type(value) is str:
-            return code == "s" or code == "x" or (code == "q" and self.is_quantity(value))
+            return code == "s" or code == "x" or (code == "q" and self.is_canonical_quantity(value))
         if type(value) is int:
             return code in ("i", "l", "x") and 0 < value <= 2147483647
         if type(value) is list:
-            return code == "a" and self.elements(value, field.item, depth + 1)
+            return code == "a" and self.are_canonical_elements(value, field.item, depth + 1)
         if type(value) is not dict:
             return value is True and code == "b"
         if code == "m":
-            return self.elements((<dict> value).values(), field.item, depth + 1)
-        return code == "@" and self.members(value, self.definition(field.ref), depth + 1)
+            return self.are_canonical_elements((<dict> value).values(), field.item, depth + 1)
+        return code == "@" and self.is_canonical_object(value, self.definition(field.ref), depth + 1)
 
-    cdef bint elements(self, object values, object field, int depth) except -1:
+    cdef bint are_canonical_elements(self, object values, object field, int depth) except -1:
         for value in values:
-            if not self.walk(value, field, depth):
+            if not self.is_canonical_value(value, field, depth):
                 return False
         return True
 
-    cdef bint members(self, dict value, object definition, int depth) except -1:
+    cdef bint is_canonical_object(self, dict value, object definition, int depth) except -1:
         if definition is None:
             return False
         cdef dict fields = definition.fields
@@ -51,11 +57,11 @@ cdef class CanonicalForm:
                 return False
         for name, item in value.items():
             field = fields.get(name)
-            if field is None or not self.walk(item, field, depth):
+            if field is None or not self.is_canonical_value(item, field, depth):
                 return False
         return True
 
-    cdef bint is_quantity(self, str text) except -1:
+    cdef bint is_canonical_quantity(self, str text) except -1:
         try:
             return self.quantity(text) == text
         except ValueError:

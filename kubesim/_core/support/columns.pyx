@@ -1,6 +1,7 @@
-"""Split and convert the regular parts of a CSV file, which are nearly all of a large trace.
+"""A fast path for reading large CSV traces: it splits lines into columns, and converts decimal cells to floats.
 
-Each function returns None for input that is not regular. The references are the ``csv`` module and ``float``.
+It handles only simple input, which is nearly all of a large trace. ``split_columns`` and ``decimals`` return None for anything else, and
+the caller falls back to the general parser. Results match those of the ``csv`` module and ``float``.
 """
 
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
@@ -11,48 +12,51 @@ from libc.stdint cimport int64_t
 import numpy as np
 
 cdef enum:
-    DIGITS_MAX = 15  # the digits and the power of ten are then exact, so their quotient is rounded correctly
+    DIGITS_MAX = 15  # up to this many digits, both they and the power of ten are exact doubles, so their quotient is rounded correctly
     ASCII_MAX = 127
 
 
 def skip_lines(str text not None, Py_ssize_t start, Py_ssize_t count):
-    """The position after ``count`` lines from ``start`` on, or the end of the text, and how many lines there were."""
+    """Skip up to ``count`` lines from ``start``. Return the position after them, and the number of lines skipped."""
     cdef Py_ssize_t found = 0, size = len(text)
     while found < count and 0 <= start < size:
-        start = PyUnicode_FindChar(text, "\n", start, size, 1) + 1 or size
+        start = PyUnicode_FindChar(text, "\n", start, size, 1) + 1 or size  # a last line without a newline ends at ``size``
         found += 1
     return start, found
 
 
 def split_columns(str lines not None, Py_UCS4 separator):
-    """Each column's cells without leading spaces, joined by NUL.
+    """Return one string per column, with its cells joined by NUL and stripped of leading spaces.
 
-    Regular lines are ASCII without quotes, NUL or CR, and have equally many cells, at least two.
+    Return None unless the lines are ASCII without quotes, NUL or CR, and all have the same number of cells, at least two.
     """
     if not lines.endswith("\n"):
         lines += "\n"
-    cdef Py_ssize_t width = lines.count(separator, 0, lines.find("\n")) + 1
-    if width < 2 or separator == " " or not lines.isascii() or '"' in lines or "\0" in lines or "\r" in lines:
+    cdef Py_ssize_t column_count = lines.count(separator, 0, lines.find("\n")) + 1
+    if column_count < 2 or separator == " " or not lines.isascii() or '"' in lines or "\0" in lines or "\r" in lines:
         return None
-    cdef Py_ssize_t *sizes = <Py_ssize_t *> PyMem_Calloc(width, sizeof(Py_ssize_t))
-    cdef char **outputs = <char **> PyMem_Calloc(width, sizeof(char *))
+    cdef Py_ssize_t *sizes = <Py_ssize_t *> PyMem_Calloc(column_count, sizeof(Py_ssize_t))
+    cdef char **outputs = <char **> PyMem_Calloc(column_count, sizeof(char *))
     try:
         if not sizes or not outputs:
             raise MemoryError()
-        if not walk(lines, separator, width, sizes, NULL):
+        if not scan_cells(lines, separator, column_count, sizes, NULL):
             return None
-        columns = [PyUnicode_New(sizes[column] - 1, ASCII_MAX) for column in range(width)]
-        for column in range(width):
+        columns = [PyUnicode_New(sizes[column] - 1, ASCII_MAX) for column in range(column_count)]
+        for column in range(column_count):
             outputs[column] = <char *> PyUnicode_1BYTE_DATA(columns[column])
-        walk(lines, separator, width, sizes, outputs)  # the NUL after the last cell is the string's terminator
+        scan_cells(lines, separator, column_count, sizes, outputs)  # the NUL after the last cell is the string's terminator
         return columns
     finally:
         PyMem_Free(sizes)
         PyMem_Free(outputs)
 
 
-cdef inline bint walk(str lines, char separator, Py_ssize_t width, Py_ssize_t *sizes, char **outputs) noexcept:
-    """Add up the size of each column, or else copy its cells to ``outputs``. False if a line has another width."""
+cdef inline bint scan_cells(str lines, char separator, Py_ssize_t column_count, Py_ssize_t *sizes, char **outputs) noexcept:
+    """Scan all cells. If ``outputs`` is NULL, add the size of each column to ``sizes``; otherwise copy the cells to ``outputs``.
+
+    Return False if a line does not have ``column_count`` cells.
+    """
     cdef const char *at = <const char *> PyUnicode_1BYTE_DATA(lines)
     cdef const char *end = at + len(lines)
     cdef const char *first
@@ -70,7 +74,7 @@ cdef inline bint walk(str lines, char separator, Py_ssize_t width, Py_ssize_t *s
             outputs[column] += at - first + 1
         else:
             sizes[column] += at - first + 1
-        if (at[0] == b"\n") != (column == width - 1):
+        if (at[0] == b"\n") != (column == column_count - 1):
             return False
         column = 0 if at[0] == b"\n" else column + 1
         at += 1
@@ -78,7 +82,10 @@ cdef inline bint walk(str lines, char separator, Py_ssize_t width, Py_ssize_t *s
 
 
 def decimals(str cells not None):
-    """Cells that are joined by NUL, as floats. A regular one is empty (NaN), or has up to 15 digits, a point and a minus sign."""
+    """Convert NUL-separated cells to a NumPy array of floats. An empty cell becomes NaN.
+
+    Return None unless every other cell has up to 15 digits, with an optional decimal point and minus sign.
+    """
     if not cells.isascii():
         return None
     array = np.empty(cells.count("\0") + 1)
@@ -93,7 +100,7 @@ def decimals(str cells not None):
 
 
 cdef inline const char *read_decimal(const char *at, double *number) noexcept:
-    """Read up to a NUL and return what follows it; NULL if that is no regular cell."""
+    """Parse one NUL-terminated cell into ``number``. Return the start of the next cell, or NULL if this is no simple decimal."""
     cdef int64_t digits = 0, scale = 1
     cdef int digit_count = 0
     cdef bint has_point = False, is_negative = at[0] == b"-"

@@ -1,3 +1,4 @@
+# The apiserver's bookkeeping after each write that etcd has accepted.
 from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.agenda cimport Agenda
@@ -6,9 +7,9 @@ from kubesim._core.kernel.trace cimport Trace
 
 cdef class CommitLog:
     cdef Agenda clock
-    cdef Trace trace
-    cdef object compactor
-    cdef object on_policy
-    cdef list audit
+    cdef Trace trace            # the digest of the simulation's history, into which each write is hashed
+    cdef object compactor       # schedules etcd compactions; a write starts its timer
+    cdef object on_policy       # called with (resource, revision) after a write of a resource that admission depends on
+    cdef list audit             # hooks that are called after every write
 
     cdef int record(self, user, verb, str resource, bytes key, int64_t revision) except -1

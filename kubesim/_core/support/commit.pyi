@@ -1,4 +1,4 @@
-"""See commit.pyx."""
+"""Type stubs for the apiserver's bookkeeping after each write. The .pyx file of the same name has the documentation."""
 
 from collections.abc import Callable
 from typing import Any
@@ -10,4 +10,6 @@ from kubesim.types import Object
 
 class CommitLog:
     def __init__(self, clock: Agenda, trace: Trace, compactor: Any, on_policy: Callable[[Any, int], object], audit: list[Any]) -> None: ...
-    def committed(self, request: Request, resource: StorageDescriptor, key: bytes, obj: Object, revision: int, is_gone: bool) -> None: ...
+    def committed(
+        self, request: Request, resource: StorageDescriptor, key: bytes, obj: Object, revision: int, is_deleted: bool
+    ) -> None: ...

@@ -1,6 +1,7 @@
-"""What follows every write that etcd has accepted: the resourceVersion, the trace, compaction and the audit hooks.
+"""The apiserver's bookkeeping after each write that etcd has accepted.
 
-The reference implementation is in ``tests/apiserver/test_commit.py``.
+It sets the object's resourceVersion, hashes the write into the trace (the digest of the simulation's history), starts the compaction timer
+and calls the audit hooks. The reference implementation is in ``tests/apiserver/test_commit.py``.
 """
 
 from cpython.dict cimport PyDict_SetItem
@@ -10,7 +11,11 @@ from kubesim._core.support.tally cimport WriteObserver
 
 
 cdef class CommitLog:
-    """Records commits. ``on_policy(resource, revision)`` follows a write that admission depends on; ``audit`` hooks follow every write."""
+    """Does the bookkeeping for committed writes.
+
+    ``on_policy(resource, revision)`` is called after a write of a resource that admission depends on. Each hook in ``audit`` is called with
+    (time_ns, request, obj, revision) after every write.
+    """
 
     def __init__(self, Agenda clock not None, Trace trace not None, compactor not None, on_policy not None, list audit not None):
         self.clock = clock
@@ -19,10 +24,12 @@ cdef class CommitLog:
         self.on_policy = on_policy
         self.audit = audit
 
-    def committed(self, Request request not None, StorageDescriptor resource not None, bytes key not None, obj, int64_t revision, bint is_gone):
-        """Record a write, or with ``is_gone`` a removal, which leaves the object's resourceVersion as it is."""
+    def committed(
+        self, Request request not None, StorageDescriptor resource not None, bytes key not None, obj, int64_t revision, bint is_deleted
+    ):
+        """Record a committed write. If ``is_deleted``, the object was removed from etcd and keeps its last resourceVersion."""
         self.record(request.user, request.verb, resource.name, key, revision)
-        if not is_gone:
+        if not is_deleted:
             PyDict_SetItem(obj["metadata"], "resourceVersion", f"{revision}")  # also works on a frozen dict
             if resource.is_traced:
                 self.trace.add(obj)

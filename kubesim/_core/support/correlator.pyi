@@ -1,4 +1,4 @@
-"""See correlator.pyx."""
+"""Type stubs for the Event correlator. The .pyx file of the same name has the documentation."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ COMBINED: str
 class Recorder:
     link: Any
     user: str
-    def __init__(self, link: Any, user: str, source: str, blank: Object, fields: tuple[str, ...]) -> None: ...
+    def __init__(self, link: Any, user: str, source: str, prototype: Object, fields: tuple[str, ...]) -> None: ...
 
 class Correlator(Recorder):
     def event(self, obj: Object, type_: str, reason: str, message: str, field_path: str = "") -> None: ...

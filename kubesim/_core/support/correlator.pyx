@@ -1,5 +1,8 @@
 """The Event correlator: counts repeats, aggregates similar Events and drops spam before they reach the apiserver.
 
+The recorders in ``client/events.py`` subclass these classes, and list the rules. New Events are ``LazyEvent`` objects, which hold a shared
+template and a tuple of the values that vary.
+
 Upstream: client-go/tools/record/events_cache.go. The reference implementation is in ``tests/client/event_rules.py``.
 """
 
@@ -7,7 +10,7 @@ from itertools import islice
 
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.calendar cimport micro_text_of, text_of
+from kubesim._core.kernel.calendar cimport rfc3339_micro, rfc3339
 from kubesim._core.kernel.fingerprint cimport fnv32a
 from kubesim._core.support.events cimport EventSink, EventTemplate, LazyEvent, lazy_event
 from kubesim._core.support.mappings cimport value_in
@@ -15,43 +18,50 @@ from kubesim._core.support.texts cimport is_label
 
 cdef enum:
     CACHE_SIZE = 4096
-    EVICTED_TOGETHER = 64
-    SIMILAR_MAX = 9
-    BURST = 25
+    EVICTED_TOGETHER = 64   # entries that a full cache evicts at a time
+    SIMILAR_MAX = 9         # distinct messages of one type and reason before Events are aggregated
+    BURST = 25              # the size of the spam filter's token bucket, per object
 
 cdef int64_t SIMILAR_INTERVAL_NS = 600_000_000_000
 cdef int64_t SERIES_INTERVAL_NS = 360_000_000_000
-cdef int64_t REFILL_NS = 300_000_000_000
-cdef int64_t IDLE_NS = 21_600_000_000_000  # six hours: the Events have expired, and the spam filter has refilled
+cdef int64_t REFILL_NS = 300_000_000_000  # the spam filter gains one token in this time
+cdef int64_t IDLE_NS = 21_600_000_000_000  # after six idle hours an object's Events have expired, and its spam filter has refilled
 
 COMBINED = "(combined from similar events): "
 
 
 cdef class Recorder:
-    """Names, builds and sends the Events of ``source``. ``blank`` and ``fields`` are those of an ``EventTemplate``."""
+    """The base class of the correlators: it names, builds and sends the Events of the component ``source``.
+
+    ``link`` is the component's API client. ``prototype`` is an Event with every field, and ``fields`` names the fields that vary.
+    """
 
     cdef readonly object link
     cdef readonly str user
-    cdef dict cache, blank, templates
+    cdef dict cache  # the correlation state, least recently used first
+    cdef dict prototype
+    cdef dict templates  # namespace -> EventTemplate
     cdef tuple fields
-    cdef int64_t offset_ns, last_ns, swept_ns
-    cdef EventSink sink
-    cdef object obj  # the last involved object, with its field path and reference
+    cdef int64_t name_offset_ns, last_name_ns  # an Event's name ends in a timestamp: its offset for this source, and the last one used
+    cdef int64_t swept_ns  # the time of the last ``sweep``
+    cdef EventSink sink  # takes Events without a create request; may be None
+    cdef object obj  # this and the next two fields cache the last call of ``object_reference``
     cdef str field_path
     cdef dict reference
 
-    def __init__(self, link not None, str user not None, str source not None, dict blank not None, tuple fields not None):
+    def __init__(self, link not None, str user not None, str source not None, dict prototype not None, tuple fields not None):
         self.link = link
         self.user = user
-        self.blank = blank
+        self.prototype = prototype
         self.fields = fields
         self.cache = {}
         self.templates = {}
-        # Upstream's names rely on a clock that never repeats. In virtual time two sources report on one object in the same nanosecond.
-        self.offset_ns = fnv32a(source.encode()) % 997
+        # Upstream makes Event names unique with a nanosecond timestamp. In virtual time two sources can report on one object in the same
+        # nanosecond, so each source adds its own offset.
+        self.name_offset_ns = fnv32a(source.encode()) % 997
 
-    cdef int64_t begin(self) except -1:
-        """Look up the link's sink, which is absent while the link is paused, and return the time."""
+    cdef int64_t prepare(self) except -1:
+        """Refresh ``sink``, which is None while the API client is paused, sweep the cache if that is due, and return the time."""
         self.sink = getattr(self.link, "event_sink", None)
         cdef int64_t now_ns = self.link.now_ns if self.sink is None else self.sink.clock.now_ns
         if now_ns - self.swept_ns >= IDLE_NS:
@@ -65,23 +75,25 @@ cdef class Recorder:
         """
         if None in self.cache:
             self.cache = dict(islice(self.cache.items(), list(self.cache).index(None) + 1, None))
-        self.cache[None], self.swept_ns = None, now_ns
+        self.cache[None] = None
+        self.swept_ns = now_ns
         return 0
 
-    cdef int remember(self, key, value) except -1:
+    cdef int cache_put(self, key, value) except -1:
         """Put an entry into the LRU cache."""
         self.cache.pop(key, None)
         self.cache[key] = value
         if len(self.cache) > CACHE_SIZE:
-            for oldest in list(islice(self.cache, EVICTED_TOGETHER)):  # finding a dict's first key scans past all deleted ones
+            # Evict in bulk, because finding a dict's first key scans past all deleted keys.
+            for oldest in list(islice(self.cache, EVICTED_TOGETHER)):
                 del self.cache[oldest]
         return 0
 
     cdef str new_name(self, metadata, int64_t now_ns):
-        self.last_ns = max(self.last_ns + 1, now_ns + self.offset_ns)
-        return f"{metadata['name']}.{self.last_ns:x}"
+        self.last_name_ns = max(self.last_name_ns + 1, now_ns + self.name_offset_ns)
+        return f"{metadata['name']}.{self.last_name_ns:x}"
 
-    cdef dict refer(self, object obj, str field_path):
+    cdef dict object_reference(self, object obj, str field_path):
         """The involvedObject of an Event; consecutive Events about one object share the dict."""
         cdef dict reference
         cdef object metadata, value
@@ -109,7 +121,7 @@ cdef class Recorder:
         namespace = value_in(metadata, "namespace") or "default"
         template = self.templates.get(namespace)
         if template is None:
-            template = self.templates[namespace] = EventTemplate(self.user, namespace, self.blank, self.fields)
+            template = self.templates[namespace] = EventTemplate(self.user, namespace, self.prototype, self.fields)
         return lazy_event(template, name.encode(), is_label(metadata["name"]), values, now_ns)
 
     cdef int send(self, LazyEvent event) except -1:
@@ -119,30 +131,35 @@ cdef class Recorder:
 
 
 cdef tuple key_of(LazyEvent event):
-    """(type, reason, message, field path): what equal Events about one object share."""
+    """Return (type, reason, message, field path). Events about one object are repeats of each other if these are equal."""
+    # The values of a core/v1 Event are (involvedObject, reason, message, firstTimestamp, lastTimestamp, type).
     return event.values[5], event.values[1], event.values[2], value_in(event.values[0], "fieldPath") or ""
 
 
 cdef class History:
-    """The correlation state of one object, replayed from its ``first`` Events."""
+    """The correlation state of one object. It is created only when a rule may apply, by replaying the object's Events so far."""
 
-    cdef dict equal                 # key -> (count, firstTimestamp, name)
-    cdef dict similar               # (type, reason) -> (messages, time of the last)
-    cdef int64_t level_ns, level_time_ns  # a token bucket; each token is worth REFILL_NS
+    cdef dict repeats               # ``key_of`` an Event -> (count, firstTimestamp, name)
+    cdef dict similar               # (type, reason) -> (the distinct messages, the time of the last one)
+    cdef int64_t level_ns           # the level of the spam filter's token bucket; each token is worth REFILL_NS
+    cdef int64_t level_time_ns      # when that level was computed
 
-    def __init__(self, tuple first not None):
-        cdef LazyEvent event = first[0]
-        self.equal, self.similar = {}, {}
+    def __init__(self, tuple first_events not None):
+        cdef LazyEvent event = first_events[0]
+        self.repeats, self.similar = {}, {}
         self.level_ns, self.level_time_ns = BURST * REFILL_NS, event.time_ns
-        for event in first:
-            self.equal[key_of(event)] = (1, event.values[3], event.name)
+        for event in first_events:
+            self.repeats[key_of(event)] = (1, event.values[3], event.name)
             self.is_aggregated(key_of(event), event.time_ns)
             self.take_token(event.time_ns)
 
     cdef bint is_aggregated(self, tuple key, int64_t now_ns) except -1:
-        """Note a message; return whether it is the 10th distinct one of its type and reason, each within 600 s of the last."""
-        cdef tuple known = self.similar.get(key[:2])
-        cdef dict messages = {} if known is None or now_ns - <int64_t> known[1] > SIMILAR_INTERVAL_NS else known[0]
+        """Record the message of ``key``, and return whether its Event must be aggregated.
+
+        Aggregation begins with the 10th distinct message of one type and reason. The count restarts after 600 s without such an Event.
+        """
+        cdef tuple cached = self.similar.get(key[:2])
+        cdef dict messages = {} if cached is None or now_ns - <int64_t> cached[1] > SIMILAR_INTERVAL_NS else cached[0]
         messages[key[2]] = None
         self.similar[key[:2]] = (messages, now_ns)
         if len(messages) <= SIMILAR_MAX:
@@ -159,17 +176,20 @@ cdef class History:
         return True
 
 
-cdef bint is_unaffected(tuple first, tuple key) except -1:
-    """Whether no rule can apply to one more Event: the earlier ones are few, and all differ from it."""
+cdef bint is_exempt_from_rules(tuple first_events, tuple key) except -1:
+    """Whether an Event with this key can be sent as it is: the object has few earlier Events, and it repeats none."""
     cdef LazyEvent event
-    for event in first:
+    for event in first_events:
         if event.values[1] == key[1] and key_of(event) == key:
             return False
-    return len(first) < SIMILAR_MAX
+    return len(first_events) < SIMILAR_MAX
 
 
 cdef class Correlator(Recorder):
-    """Records core/v1 Events; a subclass defines ``repeated(event)``. The cache holds an object's first Events, and later its ``History``."""
+    """Records core/v1 Events. A subclass defines ``repeated(event)``, which sends the update of an Event that has recurred.
+
+    The cache maps each object to the tuple of its Events so far. Once a rule may apply, a ``History`` replaces the tuple.
+    """
 
     def event(self, obj, str type_ not None, str reason not None, str message not None, str field_path not None=""):
         """Record an Event about an object. ``type_`` is Normal or Warning; ``field_path`` names a part, ``spec.containers{app}``."""
@@ -181,27 +201,29 @@ cdef class Correlator(Recorder):
             self.correlate(obj, (type_, reason, message, field_path))
 
     cdef int correlate(self, obj, tuple key) except -1:
-        cdef int64_t now_ns = self.begin()
+        cdef int64_t now_ns = self.prepare()
         cdef History history = None
         type_, reason, message, field_path = key
         metadata = obj["metadata"]
-        about = value_in(metadata, "uid") or metadata["name"]
-        known = self.cache.get(about, ())
-        count, first, name = 0, text_of(now_ns), ""
-        if type(known) is History or not is_unaffected(known, key):
-            history = known if type(known) is History else History(known)
+        object_id = value_in(metadata, "uid") or metadata["name"]
+        cached = self.cache.get(object_id, ())
+        count, first_timestamp, name = 0, rfc3339(now_ns), ""  # as for an Event that has not occurred before
+        if type(cached) is History or not is_exempt_from_rules(cached, key):
+            history = cached if type(cached) is History else History(cached)
             if history.is_aggregated(key, now_ns):
-                key, message = key[:2], COMBINED + message
-            count, first, name = history.equal.get(key, (count, first, name))
+                key = key[:2]  # aggregated Events are counted by (type, reason)
+                message = COMBINED + message
+            count, first_timestamp, name = history.repeats.get(key, (count, first_timestamp, name))
         name = name or self.new_name(metadata, now_ns)
-        event = self.build(metadata, name, (self.refer(obj, field_path), reason, message, first, text_of(now_ns), type_), now_ns)
-        self.remember(about, history or known + (event,))
+        values = (self.object_reference(obj, field_path), reason, message, first_timestamp, rfc3339(now_ns), type_)
+        event = self.build(metadata, name, values, now_ns)
+        self.cache_put(object_id, history or cached + (event,))
         if history is not None:
-            if not count and len(history.equal) >= CACHE_SIZE:
-                history.equal.clear()
-            history.equal[key] = (count + 1, first, name)
+            if not count and len(history.repeats) >= CACHE_SIZE:
+                history.repeats.clear()
+            history.repeats[key] = (count + 1, first_timestamp, name)
             if not history.take_token(now_ns):
-                return 0
+                return 0  # dropped by the spam filter
         if not count:
             return self.send(event)
         self.repeated({**event.request().obj, "count": count + 1})
@@ -209,18 +231,22 @@ cdef class Correlator(Recorder):
 
 
 cdef class SeriesCorrelator(Recorder):
-    """Records events.k8s.io Events; a subclass defines ``series_began(namespace, name)``. Equal ones within 6 minutes form a series."""
+    """Records events.k8s.io Events. Equal Events within 6 minutes of each other form a series.
+
+    A subclass defines ``series_began(namespace, name)``, which is called at the second Event of a series.
+    """
 
     def event(self, obj, str type_ not None, str reason not None, str message not None, str action not None):
         """Record an Event about an object, and what the component did (``action``: Binding, Scheduling)."""
-        cdef int64_t now_ns = self.begin()
+        cdef int64_t now_ns = self.prepare()
         metadata = obj["metadata"]
         key = (value_in(metadata, "uid") or "", metadata["name"], type_, reason, action, message)
         count, last_ns, name = self.cache.get(key, (0, 0, ""))
         if not count or now_ns - <int64_t> last_ns > SERIES_INTERVAL_NS:
             count, name = 0, self.new_name(metadata, now_ns)
-        self.remember(key, (count + 1, now_ns, name))
+        self.cache_put(key, (count + 1, now_ns, name))
         if not count:
-            self.send(self.build(metadata, name, (self.refer(obj, ""), reason, message, type_, micro_text_of(now_ns), action), now_ns))
+            values = (self.object_reference(obj, ""), reason, message, type_, rfc3339_micro(now_ns), action)
+            self.send(self.build(metadata, name, values, now_ns))
         elif count == 1:
             self.series_began(value_in(metadata, "namespace") or "default", name)

@@ -1,10 +1,11 @@
-"""Watch delivery: from the store's log to watch events (``distribute``), and from events to informer caches and their handlers (``Cache``).
+"""The hot path of watch delivery. ``distribute`` turns changes of the store into watch events, and ``Cache`` applies the events to an
+informer's objects and calls its handlers.
 
-An event passes about three caches and thirty handlers, of which one or two are concerned. So handlers declare which fields they read, each
-field gets a bit, and a change is reduced once to a mask of the fields that differ. Objects share unchanged parts, so comparing identities
-is enough.
+An event reaches about three caches and thirty handlers, but matters to only one or two. So handlers declare which fields they read. Each
+such field is *tracked* and gets a bit, and each change is reduced once to a *change mask*: the bits of the fields that differ. Versions of
+an object share their unchanged fields, so comparing identities is enough.
 
-Only the common case is here, in which an event's old object is the cached one. ``client/informer.py`` handles the others, and is the
+Only the common case is here, in which an event's old object is the cached one. ``client/informer.py`` handles the other cases, and is the
 reference implementation.
 """
 
@@ -14,24 +15,24 @@ cimport cython
 from cpython.dict cimport PyDict_GetItemWithError
 from cpython.ref cimport PyObject
 
-from kubesim._core.store.records cimport Draft, KeyValue, value_of
+from kubesim._core.store.records cimport LazyValue, KeyValue, value_of
 
 cdef extern from "Python.h":
     Py_ssize_t PyList_GET_SIZE(object)
     PyObject *PyList_GET_ITEM(object, Py_ssize_t)  # borrowed
 
 cdef enum:
-    CHANGE = 1
-    ADDED = 2
-    GONE = 4
-    FIRST = 8
-    LAST = 39
+    CHANGE = 1              # the bits of a change mask: the object was updated
+    ADDED = 2               # it was added
+    GONE = 4                # it was deleted
+    FIRST_FIELD_BIT = 8     # tracked fields get the bits from this one to 1 << LAST_FIELD_SHIFT
+    LAST_FIELD_SHIFT = 39
 
-PARTS_MAX = LAST - 2  # the bits from FIRST to 1 << LAST, one for each tracked field
+PARTS_MAX = LAST_FIELD_SHIFT - 2  # the number of bits that are available for tracked fields
 
 
 cdef class Event:
-    """One change as a watcher sees it. ``obj`` is the new state (the last one, with the delete's revision, for DELETED).
+    """A watch event. ``obj`` is the new state of the object; for DELETED it is the last state, with the revision of the delete.
 
     >>> event = Event("ADDED", {"a": 1}, None, 5)
     >>> event.type, event.obj, event.old, event.revision, event.key
@@ -40,8 +41,8 @@ cdef class Event:
 
     def __init__(self, str type_ not None, object obj, object old, int64_t revision):
         self.type = type_
-        self.is_gone = type_ == "DELETED"
-        self.is_plain = self.is_gone or type_ == "ADDED" or type_ == "MODIFIED"
+        self.is_deleted = type_ == "DELETED"
+        self.is_object_change = self.is_deleted or type_ == "ADDED" or type_ == "MODIFIED"
         self.obj = obj
         self.old = old
         self.revision = revision
@@ -66,68 +67,71 @@ cdef str _key_of(object obj):
     return f"{namespace}/{name}" if namespace else name
 
 
-cdef class Part:
-    """A tracked field, in a tree whose root is the whole object. The fields of a list are its entries, by their ``type``."""
+cdef class TrackedField:
+    """A node in the tree of tracked fields, whose root is the whole object.
+
+    The children of a list, such as ``status.conditions``, are its entries, named by their ``type``.
+    """
 
     def __init__(self, str name not None, int64_t bit):
         self.name = intern(name)  # so that dict lookups match by identity
         self.bit = bit
-        self.below = []
-        self.cases = {}
+        self.children = []
+        self.value_bits = {}
 
-    def at(self, str name not None):
+    def child(self, str name not None):
         """Return the field of this name inside this one, adding it if it is new."""
-        cdef Part part
-        for part in self.below:
-            if part.name == name:
-                return part
-        part = Part(name, 0)
-        self.below.append(part)
-        return part
+        cdef TrackedField field
+        for field in self.children:
+            if field.name == name:
+                return field
+        field = TrackedField(name, 0)
+        self.children.append(field)
+        return field
 
 
 cdef class Parts:
     """The tracked fields of one resource, each with a bit. Caches that share it compute an Event's change mask only once.
 
-    >>> parts = Parts()
-    >>> parts.bit("a.b"), parts.bit("a.c"), parts.bit("d"), parts.bit("a.b")
+    >>> fields = TrackedFields()
+    >>> fields.bit("a.b"), fields.bit("a.c"), fields.bit("d"), fields.bit("a.b")
     (8, 16, 32, 8)
     >>> one = {"a": {"b": 1, "c": 2}}
-    >>> parts.changed(one, {"a": {**one["a"], "c": 3}}), parts.changed(None, one), parts.changed(one, None)
+    >>> fields.changed(one, {"a": {**one["a"], "c": 3}}), fields.changed(None, one), fields.changed(one, None)
     (17, 2, 4)
-    >>> parts.bit("e=x|y"), parts.changed({"e": "v"}, {"e": "w"}), parts.changed({"e": "v"}, {"e": "x"})
+    >>> fields.bit("e=x|y"), fields.changed({"e": "v"}, {"e": "w"}), fields.changed({"e": "v"}, {"e": "x"})
     (64, 1, 65)
     """
 
     def __init__(self):
-        self.whole = Part("", CHANGE)
-        self.looked_at = CHANGE
+        self.root = TrackedField("", CHANGE)
+        self.tracked_bits = CHANGE
         self.masks = {}
 
     def bit(self, str path not None):
-        """Track a field ("metadata.labels"), or its changes to and from certain values ("status.phase=Succeeded|Failed"), and return its
-        bit.
+        """Start tracking the field at ``path``, such as "metadata.labels", and return its bit.
 
-        A condition's value is its status: "status.conditions.Ready=True". When all bits are in use, the result is the bit of any change, so
-        the handler is merely called more often than it needs.
+        A path with values, such as "status.phase=Succeeded|Failed", tracks only changes to or from those values. The value of a condition
+        is its status: "status.conditions.Ready=True". When all bits are in use, the result is CHANGE, the bit of any update, so the handler
+        is merely called more often than necessary.
         """
-        cdef Part part = self.whole
+        cdef TrackedField field = self.root
         names, _, values = path.partition("=")
         for name in names.split("."):
-            part = part.at(name)
-        case = tuple(values.split("|")) if values else None
-        known = part.bit if case is None else part.cases.get(case, 0)
-        if known:
-            return known
-        if self.looked_at >> LAST:
+            field = field.child(name)
+        value_set = tuple(values.split("|")) if values else None
+        field_bit = field.bit if value_set is None else field.value_bits.get(value_set, 0)
+        if field_bit:
+            return field_bit
+        if self.tracked_bits >> LAST_FIELD_SHIFT:
             return CHANGE
-        known = max(FIRST, 1 << (<object> self.looked_at).bit_length())
-        self.looked_at |= known
-        if case is None:
-            part.bit = known
+        field_bit = max(FIRST_FIELD_BIT, 1 << (<object> self.tracked_bits).bit_length())  # the next unused bit
+        self.tracked_bits |= field_bit
+        if value_set is None:
+            field.bit = field_bit
         else:
-            part.cases[case] = known
-        return known
+            field.value_bits[value_set] = field_bit
+        return field_bit
 
     cdef int64_t mask(self, tuple paths) except -1:
         """The bits of these fields, and those for added and deleted objects."""
@@ -140,78 +144,85 @@ cdef class Parts:
         return mask
 
     cpdef int64_t changed(self, object old, object new) except -1:
-        """Return the change mask: 2 for an added object, 4 for a deleted one, and otherwise 1 and the bits of the fields that differ."""
-        return ADDED if old is None else GONE if new is None else _changed(self.whole, <PyObject *>old, <PyObject *>new)
+        """Return the change mask: ``ADDED``, ``GONE``, or for an update ``CHANGE`` plus the bits of the tracked fields that differ."""
+        if old is None:
+            return ADDED
+        if new is None:
+            return GONE
+        return _changed_bits(self.root, <PyObject *>old, <PyObject *>new)
 
 
-cdef inline PyObject *_value(PyObject *holder, object name) except? NULL:
-    """A borrowed reference to a dict's field, or to the list entry of that type; None if there is none."""
+cdef inline PyObject *_child_value(PyObject *container, object name) except? NULL:
+    """Return a borrowed reference to a dict's field ``name``, or to the list entry whose ``type`` is ``name``, or to None."""
     cdef PyObject *found = NULL
     cdef PyObject *entry
-    cdef Py_ssize_t place
-    if isinstance(<object>holder, dict):
-        found = PyDict_GetItemWithError(<object>holder, name)
-    elif isinstance(<object>holder, list):
-        for place in range(PyList_GET_SIZE(<object>holder)):
-            entry = PyList_GET_ITEM(<object>holder, place)
-            if <str>(<object>_value(entry, "type")) == <str>name:
+    cdef Py_ssize_t position
+    if isinstance(<object>container, dict):
+        found = PyDict_GetItemWithError(<object>container, name)
+    elif isinstance(<object>container, list):
+        for position in range(PyList_GET_SIZE(<object>container)):
+            entry = PyList_GET_ITEM(<object>container, position)
+            if <str>(<object>_child_value(entry, "type")) == <str>name:
                 return entry
     return found if found != NULL else <PyObject *>None
 
 
-cdef int64_t _changed(Part whole, PyObject *old, PyObject *new) except -1:
-    """The bit of a field that has changed, and those of the changed fields inside it."""
-    cdef int64_t changed = whole.bit
+cdef int64_t _changed_bits(TrackedField parent, PyObject *old, PyObject *new) except -1:
+    """Return the bits of ``parent``, a field whose value has changed from ``old`` to ``new``, and of the changed fields inside it."""
+    cdef int64_t changed = parent.bit
     cdef PyObject *before
     cdef PyObject *after
-    cdef Part part
-    for part in whole.below:
-        before, after = _value(old, part.name), _value(new, part.name)
+    cdef TrackedField field
+    for field in parent.children:
+        before, after = _child_value(old, field.name), _child_value(new, field.name)
         if before != after:  # an identical object has identical fields
-            changed |= _changed(part, before, after)
-    if whole.cases:
-        if isinstance(<object>old, dict) or isinstance(<object>new, dict):
-            old, new = _value(old, "status"), _value(new, "status")
-        for values, bit in whole.cases.items():
+            changed |= _changed_bits(field, before, after)
+    if parent.value_bits:
+        if isinstance(<object>old, dict) or isinstance(<object>new, dict):  # a condition, whose value is its status
+            old, new = _child_value(old, "status"), _child_value(new, "status")
+        for values, bit in parent.value_bits.items():
             if <object>old in <tuple>values or <object>new in <tuple>values:
                 changed |= <int64_t>bit
     return changed
 
 
-cdef int64_t _change_of(Event event, Parts parts) except -1:
-    """The change mask of an Event, which is cached in the Event for the other caches."""
-    if event.parts is not parts or event.looked_at != parts.looked_at:
-        event.changed = parts.changed(event.old, None if event.is_gone else event.obj)
-        event.parts, event.looked_at = parts, parts.looked_at
+cdef int64_t _change_mask_of(Event event, Parts fields) except -1:
+    """Return the change mask of an event. It is cached in the event, so that other informers need not compute it again."""
+    if event.parts is not fields or event.tracked_bits != fields.tracked_bits:
+        event.changed = fields.changed(event.old, None if event.is_deleted else event.obj)
+        event.parts = fields
+        event.tracked_bits = fields.tracked_bits
     return event.changed
 
 
 @cython.final
-cdef class Listener:
-    """A handler and its filters: the change must have one of the bits ``wanted``, the object's ``spec`` must have ``field``, and the dict
-    ``needed`` must not be empty. None turns off either of the last two.
+cdef class FilteredHandler:
+    """A handler function with the filters that decide for which changes it is called.
+
+    The change mask must have one of the bits of ``trigger_mask``, the object's ``spec`` must have the field ``spec_field``, and the dict
+    ``required_nonempty`` must not be empty. None turns off either of the last two filters.
     """
 
-    def __init__(self, int64_t wanted, object function, str field=None, dict needed=None):
-        self.wanted = wanted
+    def __init__(self, int64_t trigger_mask, object function, str spec_field=None, dict required_nonempty=None):
+        self.trigger_mask = trigger_mask
         self.function = function
-        self.field = field
-        self.needed = needed
+        self.spec_field = spec_field
+        self.required_nonempty = required_nonempty
 
-    cpdef bint hears(self, int64_t changed, object obj) except -1:
+    cpdef bint accepts(self, int64_t changed, object obj) except -1:
         """Whether a change passes the filters. ``obj`` is the new state, or the last one of a deleted object."""
         cdef PyObject *spec
-        if not self.wanted & changed or (self.needed is not None and not self.needed):
+        if not self.trigger_mask & changed or (self.required_nonempty is not None and not self.required_nonempty):
             return False
-        if self.field is None:
+        if self.spec_field is None:
             return True
-        spec = _value(<PyObject *>obj, "spec")
-        return isinstance(<object>spec, dict) and self.field in <dict>spec
+        spec = _child_value(<PyObject *>obj, "spec")
+        return isinstance(<object>spec, dict) and self.spec_field in <dict>spec
 
 
 @cython.final
 cdef class KeyHandler:
-    """The handler that calls ``add`` with each key of ``mapper(view, old, new)``."""
+    """An informer handler that maps a change to work queue keys: it calls ``add`` with each key of ``mapper(view, old, new)``."""
 
     cdef object mapper, view, add
 
@@ -224,133 +235,148 @@ cdef class KeyHandler:
 
 
 cdef class Cache:
-    """An informer's objects by key, and its handlers.
+    """The compiled base class of an informer: its objects by key, and its handlers.
 
-    ``keyed_handlers`` are called first, with (key, old, new), and then ``handlers``, with (old, new). Both lists only grow; a handler that
-    is added by another of the same list is first called at the next change. ``revision`` is that of the last applied event. ``changed`` is
-    the mask of the change being delivered, to which a handler may add bits for later handlers.
+    ``keyed_handlers`` are called first, with (key, old, new), and then ``handlers``, with (old, new). Both lists only grow. A handler that
+    is added while its list is being called is first called for the next change. ``revision`` is that of the last applied event. ``changed``
+    is the mask of the change being delivered; a handler may add bits to it, to trigger later handlers.
     """
 
-    def __init__(self, Parts parts not None):
+    def __init__(self, Parts fields not None):
         self.objects = {}
         self.revision = self.changed = 0
-        self.parts = parts
+        self.parts = fields
         self.keyed_handlers = []
         self.handlers = []
 
     def add_handler(self, handler, dict while_any=None, declared=None):
-        """Call ``handler(old, new)`` for every change that concerns it, and now for each cached object as an add.
+        """Call ``handler(old, new)`` for every relevant change from now on, and at once for each cached object as an add.
 
-        Attributes of the handler, or of ``declared``, select the changes: ``looks_at`` (field paths), ``told_by`` (a mask) and ``only_for``
-        (a field of the spec). With ``while_any``, it is called only while that dict is not empty.
+        Three optional attributes, which the decorators in ``client/informer.py`` set, decide which changes are relevant. They are read from
+        ``declared`` if it is given, and otherwise from the handler:
+
+        - ``looks_at``: the paths of the fields that the handler reads.
+        - ``told_by``: the bits of the change mask that trigger the handler. This overrides ``looks_at``.
+        - ``only_for``: a field that the object's spec must have.
+
+        If ``while_any`` is given, the handler is called only while that dict is not empty.
         """
-        cdef Listener listener = self.listener(handler, handler if declared is None else declared, while_any)
+        cdef FilteredHandler filtered = self.wrap_handler(handler, handler if declared is None else declared, while_any)
         cdef int64_t changed = self.changed
-        self.handlers.append(listener)
+        self.handlers.append(filtered)
         self.changed = ADDED
         for obj in list(self.objects.values()):
-            if listener.hears(ADDED, obj):
+            if filtered.accepts(ADDED, obj):
                 handler(None, obj)
         self.changed = changed
 
     def add_keyed_handler(self, handler, dict while_any=None):
         """Like ``add_handler``, for ``handler(key, old, new)``. Keyed handlers maintain indexes, so they run before the others."""
-        cdef Listener listener = self.listener(handler, handler, while_any)
-        self.keyed_handlers.append(listener)
+        cdef FilteredHandler filtered = self.wrap_handler(handler, handler, while_any)
+        self.keyed_handlers.append(filtered)
         for key, obj in list(self.objects.items()):
-            if listener.hears(ADDED, obj):
+            if filtered.accepts(ADDED, obj):
                 handler(key, None, obj)
 
-    cdef Listener listener(self, object function, object declared, dict needed):
+    cdef FilteredHandler wrap_handler(self, object function, object declared, dict required_nonempty):
         mask = getattr(declared, "told_by", None)
         if mask is None:
             paths = getattr(declared, "looks_at", None)
             mask = CHANGE | ADDED | GONE if paths is None else self.parts.mask(tuple(paths))
-        return Listener(mask, function, getattr(declared, "only_for", None), needed)
+        return FilteredHandler(mask, function, getattr(declared, "only_for", None), required_nonempty)
 
     def deliver(self, list events not None, Py_ssize_t start):
-        """Apply ``events[start:]`` until one's old object is not the cached one. Return that event's index, or the number of events.
+        """Apply the events from ``start`` on, and return the index of the first one that was not applied, or the number of events.
 
-        O(events × (handlers + tracked fields)).
+        It stops at an event that needs the informer's general path: a bookmark, or one whose old object is not the cached object. O(events
+        × (handlers + tracked fields)).
         """
         cdef Py_ssize_t index, count = len(events)
         cdef Event event
         cdef object key, old
         for index in range(start, count):
             event = events[index]
-            if not event.is_plain:
+            if not event.is_object_change:
                 return index
             key = event.key
             if key == "":
                 key = event.key = _key_of(event.obj)
             old = self.objects.get(key)
-            if old is not event.old or (event.is_gone and old is None):
+            if old is not event.old or (event.is_deleted and old is None):
                 return index
-            if event.is_gone:
+            if event.is_deleted:
                 del self.objects[key]
             else:
                 self.objects[key] = event.obj
             self.revision = event.revision
-            self.changed = _change_of(event, self.parts)
-            self.call(key, old, None if event.is_gone else event.obj)
+            self.changed = _change_mask_of(event, self.parts)
+            self.run_handlers(key, old, None if event.is_deleted else event.obj)
         return count
 
     def tell(self, key, old, new):
-        """Call the handlers that are concerned by the mask in ``changed``."""
-        self.call(key, old, new)
+        """Call the handlers whose filters accept this change. The caller must have set ``changed`` to its change mask."""
+        self.run_handlers(key, old, new)
 
-    cdef int call(self, object key, object old, object new) except -1:
-        cdef Py_ssize_t place
-        cdef Listener listener
+    cdef int run_handlers(self, object key, object old, object new) except -1:
+        cdef Py_ssize_t position
+        cdef FilteredHandler filtered
         cdef object obj = old if new is None else new
-        for place in range(len(self.keyed_handlers)):
-            listener = self.keyed_handlers[place]
-            if listener.wanted & self.changed and listener.hears(self.changed, obj):
-                listener.function(key, old, new)
-        for place in range(len(self.handlers)):
-            listener = self.handlers[place]
-            if listener.wanted & self.changed and listener.hears(self.changed, obj):
-                listener.function(old, new)
+        for position in range(len(self.keyed_handlers)):
+            filtered = self.keyed_handlers[position]
+            if filtered.trigger_mask & self.changed and filtered.accepts(self.changed, obj):
+                filtered.function(key, old, new)
+        for position in range(len(self.handlers)):
+            filtered = self.handlers[position]
+            if filtered.trigger_mask & self.changed and filtered.accepts(self.changed, obj):
+                filtered.function(old, new)
         return 0
 
 
 def distribute(
     list changes not None, dict by_type not None, tuple type_fields not None, dict selections_of not None,
-    object event_of, object on_unstamped, dict noted not None, dict woken not None, bint skips_drafts=False,
+    object event_of, object on_missing_version, dict callbacks_by_kind not None, dict woken_selections not None, bint skips_drafts=False,
 ):
-    """Turn changes of the store into watch events, and append them to the selections of their kinds. O(changes × selections of the kind).
+    """Turn changes of the store into watch events, and append each event to the ``events`` of the selections that it matches.
 
-    A selection is the set of watches with equal selectors. The reference implementation is in ``tests/client``.
+    A *selection* is the group of all watches on one resource that have equal selectors. O(changes × selections of the resource). The
+    reference implementation is in ``tests/client``.
 
-    - ``by_type``: the kind for each pair of values of the two ``type_fields``. Other changes are skipped, as are Drafts with
-      ``skips_drafts``.
-    - ``selections_of``: each kind's selections. One whose ``matches`` is None takes every put as it is.
-    - ``event_of(change, matches, tombstone)``: the event for a delete or for a selection with selectors, or None.
-    - ``on_unstamped(change)``: called for a value whose resourceVersion is still empty.
-    - ``noted``: for some kinds, a function that is called with each change.
-    - ``woken``: gets each selection that has new events as a key.
+    - ``type_fields``: the names of the two fields that give an object's type.
+    - ``by_type``: maps each pair of values of those fields to a resource, called ``kind`` here. Changes of other types are skipped.
+    - ``selections_of``: the selections of each resource. A selection whose ``matches`` is None has no selectors.
+    - ``event_of(change, matches, tombstone)``: returns the event for a delete or for a selection with selectors, or None. ``tombstone`` is
+      the object of a DELETED event that was already built for this change, or None.
+    - ``on_missing_version(change)``: called for an object whose resourceVersion is still empty.
+    - ``callbacks_by_kind``: for some resources, a function that is called with each change.
+    - ``woken_selections``: an output, to which each selection with new events is added as a key.
+    - ``skips_drafts``: whether to skip values that are not built yet (``LazyValue``).
     """
     cdef KeyValue change, previous
-    cdef str first = type_fields[0], second = type_fields[1]
-    cdef object value, typed, kind, old, selection, matches, event, tombstone
+    cdef str first_field = type_fields[0], second_field = type_fields[1]
+    cdef object value, typed_value, kind, old, selection, matches, event, tombstone
     cdef dict selections
     for change in changes:
         previous = change.older
         if previous is not None and previous.version == 0:
             previous = None
-        typed = change.held if change.held is not None or previous is None else previous.held
-        if isinstance(typed, Draft):
-            kind = None if skips_drafts else by_type.get(((<Draft> typed).constant(first), (<Draft> typed).constant(second)))
-        elif isinstance(typed, dict):
-            kind = by_type.get(((<dict> typed).get(first), (<dict> typed).get(second)))
+        # A delete has no value, so its type is read from the previous record.
+        typed_value = change.stored_value if change.stored_value is not None or previous is None else previous.stored_value
+        if isinstance(typed_value, LazyValue):
+            if skips_drafts:
+                continue
+            kind = by_type.get(
+                ((<LazyValue> typed_value).constant_field(first_field), (<LazyValue> typed_value).constant_field(second_field))
+            )
+        elif isinstance(typed_value, dict):
+            kind = by_type.get(((<dict> typed_value).get(first_field), (<dict> typed_value).get(second_field)))
         else:
             continue  # not an API object
         if kind is None:
             continue
-        if typed is change.held and isinstance(typed, dict) and not (<dict> typed)["metadata"]["resourceVersion"]:
-            on_unstamped(change)
-        if kind in noted:
-            noted[kind](change)
+        if typed_value is change.stored_value and isinstance(typed_value, dict) and not (<dict> typed_value)["metadata"]["resourceVersion"]:
+            on_missing_version(change)
+        if kind in callbacks_by_kind:
+            callbacks_by_kind[kind](change)
         selections = selections_of.get(kind)
         if not selections:
             continue
@@ -369,4 +395,4 @@ def distribute(
                     tombstone = (<Event> event).obj
             (<Event> event).key = _key_of((<Event> event).obj)  # while the object is in the CPU's cache
             selection.events.append(event)
-            woken[selection] = None
+            woken_selections[selection] = None

@@ -1,38 +1,40 @@
+# Kubernetes Events that are stored as a shared template plus a few values, and built into a dict only when they are read.
+# A "sink" takes such Events from a recorder, in place of a create request for each.
 from libc.stdint cimport int64_t, uint64_t
 
 from kubesim._core.kernel.agenda cimport Agenda
 from kubesim._core.kernel.fingerprint cimport Fingerprint
-from kubesim._core.store.records cimport Draft
+from kubesim._core.store.records cimport LazyValue
 
 
 cdef class EventTemplate:
     cdef str user
     cdef readonly str namespace
-    cdef dict blank                 # every field, in order
-    cdef tuple fields               # the names of those that vary
-    cdef tuple what                 # (user, verb, resource, subresource)
+    cdef dict prototype             # an Event with every field, in order
+    cdef tuple fields               # the names of the fields that vary
+    cdef tuple write_labels         # (user, verb, resource, subresource) of the equivalent create request
     cdef bytes prefix               # of the etcd keys; set by the sink
-    cdef object admitted            # the sink's cache token when it last admitted this template
+    cdef object admission_token     # the sink's token when it last admitted this template; a new token invalidates that result
     cdef tuple size_limits          # (index of a field, its largest size); set by the sink
-    cdef uint64_t constant_hash     # of the fields that do not vary; 0 until first used
-    cdef object subject             # the last involvedObject, and its hash
-    cdef uint64_t subject_hash
+    cdef uint64_t constant_hash     # the hash of the fields that do not vary; 0 until first used
+    cdef object involved_object     # the last involvedObject, whose hash is cached in the next field
+    cdef uint64_t involved_object_hash
 
 
-cdef class LazyEvent(Draft):
+cdef class LazyEvent(LazyValue):
     cdef readonly EventTemplate template
-    cdef bytes key                  # the name; once stamped, the etcd key
-    cdef int name_start             # in ``key``
-    cdef bint has_plain_name        # a DNS label, a dot and hex digits
+    cdef bytes key                  # at first the Event's name; the server's sink prepends the prefix to make it the etcd key
+    cdef int name_start             # where the name starts in ``key``
+    cdef bint has_valid_name        # the name is a DNS label, a dot and hex digits, so it needs no validation
     cdef tuple values               # one per varying field
     cdef int64_t time_ns
     cdef uint64_t uid[2]
 
     cdef dict with_metadata(self, dict metadata)
-    cdef uint64_t hashed(self, Fingerprint fingerprint, int64_t revision) except? 0
+    cdef uint64_t content_hash(self, Fingerprint fingerprint, int64_t revision) except? 0
 
 
-cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_plain_name, tuple values, int64_t now_ns)
+cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_valid_name, tuple values, int64_t now_ns)
 
 
 cdef class EventSink:

@@ -1,16 +1,17 @@
 # cython: overflowcheck=False
-"""Lazily built Events, and the sink that stores them.
+"""Lazily built Kubernetes Events, and the *sinks* that take them from a recorder in place of create requests.
 
-Half of a cluster's writes are new Events, and few are ever read. A ``LazyEvent`` holds a template and the values that vary; the store
-builds the dict on the first read. The reference is a create request for the same Event (``tests/apiserver/test_event_sink.py``).
+Half of a cluster's writes are new Events, and few are ever read. A ``LazyEvent`` holds a shared template and the values that vary, and the
+store builds its dict on the first read. The result must equal that of a create request for the same Event, which
+``tests/apiserver/test_event_sink.py`` checks.
 """
 
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING
 from libc.stdint cimport uint8_t
 
-from kubesim._core.kernel.calendar cimport text_of
-from kubesim._core.kernel.fingerprint cimport TEXT, entry, mapping, of_bytes
+from kubesim._core.kernel.calendar cimport rfc3339
+from kubesim._core.kernel.fingerprint cimport TEXT, hash_entry, hash_mapping, hash_bytes
 from kubesim._core.kernel.random cimport Stream, uuid_text, write_uuid
 from kubesim._core.store.revision_store cimport RevisionStore
 from kubesim._core.support.commit cimport CommitLog
@@ -19,20 +20,23 @@ from kubesim._core.support.tally cimport WriteObserver
 
 
 cdef class EventTemplate:
-    """What the Events of one recorder in one namespace share. ``fields`` names the members of ``blank`` that vary, involvedObject first."""
+    """The data that all Events of one recorder in one namespace share.
 
-    def __init__(self, str user not None, str namespace not None, dict blank not None, tuple fields not None):
+    ``prototype`` is an Event with every field. ``fields`` names the fields that vary, with involvedObject first.
+    """
+
+    def __init__(self, str user not None, str namespace not None, dict prototype not None, tuple fields not None):
         self.user = user
         self.namespace = namespace
-        self.blank = blank
+        self.prototype = prototype
         self.fields = fields
-        self.what = (user, "create", "events", "")
+        self.write_labels = (user, "create", "events", "")
 
 
 @cython.final
 @cython.no_gc
-cdef class LazyEvent(Draft):
-    """A new Event in a fifth of the memory of its dict."""
+cdef class LazyEvent(LazyValue):
+    """A new Event as a template plus the values that vary. It needs a fifth of the memory of the equivalent dict."""
 
     @property
     def name(self):
@@ -42,80 +46,85 @@ cdef class LazyEvent(Draft):
     def request(self):
         """The equivalent create request."""
         name, namespace = self.name, self.template.namespace
-        return Request("create", "events", namespace, name, self.with_metadata({"name": name, "namespace": namespace}), user=self.template.user)
+        obj = self.with_metadata({"name": name, "namespace": namespace})
+        return Request("create", "events", namespace, name, obj, user=self.template.user)
 
     cdef dict with_metadata(self, dict metadata):
-        cdef dict obj = self.template.blank.copy()
+        cdef dict obj = self.template.prototype.copy()
         obj["metadata"] = metadata
         obj.update(zip(self.template.fields, self.values))
         return obj
 
-    cdef object made(self, int64_t revision):
+    cdef object build(self, int64_t revision):
         return self.with_metadata({
             "name": self.name, "namespace": self.template.namespace, "uid": uuid_text(self.uid), "resourceVersion": f"{revision}",
-            "creationTimestamp": text_of(self.time_ns),
+            "creationTimestamp": rfc3339(self.time_ns),
         })
 
-    cdef object constant(self, str field):
-        return self.template.blank[field]
+    cdef object constant_field(self, str field):
+        return self.template.prototype[field]
 
-    cdef uint64_t hashed(self, Fingerprint fingerprint, int64_t revision) except? 0:
-        """The fingerprint of ``made(revision)``, without building it."""
+    cdef uint64_t content_hash(self, Fingerprint fingerprint, int64_t revision) except? 0:
+        """Return the hash that ``fingerprint`` would compute for ``build(revision)``, without building that dict."""
         cdef EventTemplate template = self.template
         cdef const uint8_t* name = <const uint8_t*> PyBytes_AS_STRING(self.key) + self.name_start
         cdef char[36] uid
         cdef Py_ssize_t index
         cdef uint64_t total
         if not template.constant_hash:
-            for field, value in template.blank.items():
+            for field, value in template.prototype.items():
                 if field != "metadata" and field not in template.fields:
-                    template.constant_hash += fingerprint.entry(field, value)
-        if template.subject is not self.values[0]:
-            template.subject, template.subject_hash = self.values[0], fingerprint.entry(template.fields[0], self.values[0])
+                    template.constant_hash += fingerprint.hash_entry(field, value)
+        if template.involved_object is not self.values[0]:
+            template.involved_object_hash = fingerprint.hash_entry(template.fields[0], self.values[0])
+            template.involved_object = self.values[0]
         write_uuid(uid, self.uid)
-        total = entry(fingerprint.word_of("name"), of_bytes(TEXT, name, len(self.key) - self.name_start))
-        total += entry(fingerprint.word_of("uid"), of_bytes(TEXT, <const uint8_t*> uid, 36))
-        total += fingerprint.entry("namespace", template.namespace) + fingerprint.entry("resourceVersion", f"{revision}")
-        total += fingerprint.entry("creationTimestamp", text_of(self.time_ns))
-        total = entry(fingerprint.word_of("metadata"), mapping(5, total)) + template.constant_hash + template.subject_hash
+        # A dict's hash is derived from the sum of its entries' hashes. First sum the five entries of the metadata.
+        total = hash_entry(fingerprint.hash_cached("name"), hash_bytes(TEXT, name, len(self.key) - self.name_start))
+        total += hash_entry(fingerprint.hash_cached("uid"), hash_bytes(TEXT, <const uint8_t*> uid, 36))
+        total += fingerprint.hash_entry("namespace", template.namespace) + fingerprint.hash_entry("resourceVersion", f"{revision}")
+        total += fingerprint.hash_entry("creationTimestamp", rfc3339(self.time_ns))
+        # Then sum the entries of the Event itself.
+        total = hash_entry(fingerprint.hash_cached("metadata"), hash_mapping(5, total))
+        total += template.constant_hash + template.involved_object_hash
         for index in range(1, len(self.values)):
-            total += fingerprint.entry(template.fields[index], self.values[index])
-        return mapping(len(template.blank), total)
+            total += fingerprint.hash_entry(template.fields[index], self.values[index])
+        return hash_mapping(len(template.prototype), total)
 
 
-cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_plain_name, tuple values, int64_t now_ns):
+cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_valid_name, tuple values, int64_t now_ns):
     cdef LazyEvent event = LazyEvent.__new__(LazyEvent)
     event.template = template
     event.key = name
-    event.has_plain_name = has_plain_name
+    event.has_valid_name = has_valid_name
     event.values = values
     event.time_ns = now_ns
     return event
 
 
 cdef class SharedLease:
-    """An etcd lease that is reused for a limited number of objects and a limited time."""
+    """An etcd lease that many Events share for their expiry. It is reused for a limited number of Events and a limited time."""
 
     cdef Agenda clock
-    cdef int64_t number, left, until_ns
+    cdef int64_t lease_id, uses_left, until_ns
 
     def __init__(self, Agenda clock not None):
         self.clock = clock
 
     cpdef int64_t current(self) except -1:
-        """The lease for one more object, or 0 when a new one must be granted."""
-        if self.left <= 0 or self.clock.now_ns > self.until_ns:
+        """Use the lease for one more object and return its ID. Return 0 if a new lease must be granted first."""
+        if self.uses_left <= 0 or self.clock.now_ns > self.until_ns:
             return 0
-        self.left -= 1
-        return self.number
+        self.uses_left -= 1
+        return self.lease_id
 
-    def serve(self, int64_t number, int64_t times, int64_t until_ns):
-        """Use another lease from now on."""
-        self.number, self.left, self.until_ns = number, times, until_ns
+    def serve(self, int64_t lease_id, int64_t use_count, int64_t until_ns):
+        """Switch to the lease ``lease_id``, for at most ``use_count`` more objects and until ``until_ns``."""
+        self.lease_id, self.uses_left, self.until_ns = lease_id, use_count, until_ns
 
 
 cdef class EventSink:
-    """Where a recorder puts new Events."""
+    """The base class of the objects to which a recorder hands its new Events."""
 
     cdef bint put(self, LazyEvent event) except -1:
         """Take an Event. False means that nothing was done, and the recorder must send its create request."""
@@ -123,7 +132,7 @@ cdef class EventSink:
 
 
 cdef class BatchingSink(EventSink):
-    """Collects Events for a remote ``ServerSink``. ``on_first()`` is called when ``batch`` gets its first one."""
+    """Collects Events on a client, to be sent to a remote apiserver together. ``on_first()`` is called when a batch begins."""
 
     cdef object on_first
     cdef readonly list batch
@@ -134,7 +143,7 @@ cdef class BatchingSink(EventSink):
         self.batch = []
 
     def close(self):
-        """Start a new batch: the present one has been sent."""
+        """Start a new batch. Call this when the current one has been sent."""
         self.batch = []
 
     cdef bint put(self, LazyEvent event) except -1:
@@ -145,10 +154,13 @@ cdef class BatchingSink(EventSink):
 
 
 cdef class ServerSink(EventSink):
-    """Stores Events for which the write pipeline's result is cached.
+    """The apiserver's sink. It stores Events without running admission and validation (the write pipeline) for each one.
 
-    ``admit(obj)`` decides once per template, until ``invalidate``: it returns the size limits of the varying strings by field, or None
-    to decline. ``leases`` are those of an etcd in this process; without them only ``writes`` and ``committed`` can be used.
+    ``admit(obj)`` checks one Event of a template. It returns the size limits of the varying strings by field, or None if such Events need
+    the pipeline. The limits are cached in the template until ``invalidate``.
+
+    ``leases`` is the lease table of an etcd in this process. If it is None, ``put`` cannot be used: the caller sends the result of
+    ``writes`` to etcd, and then calls ``committed``.
     """
 
     cdef str prefix
@@ -156,7 +168,7 @@ cdef class ServerSink(EventSink):
     cdef RevisionStore store
     cdef Stream uids
     cdef SharedLease lease
-    cdef object leases, admit, token
+    cdef object leases, admit, admission_token
 
     def __init__(
         self, str prefix not None, CommitLog log not None, RevisionStore store not None, Stream uids not None, SharedLease lease not None,
@@ -174,45 +186,51 @@ cdef class ServerSink(EventSink):
 
     def invalidate(self):
         """Forget which templates were admitted."""
-        self.token = object()
+        self.admission_token = object()
 
     cdef bint accepts(self, LazyEvent event) except -1:
         cdef EventTemplate template = event.template
-        if template.admitted is not self.token:
+        if template.admission_token is not self.admission_token:
             limits = self.admit(event.request().obj)
             if limits is None:
                 return False
             template.size_limits = tuple([(index, limits[field]) for index, field in enumerate(template.fields) if field in limits])
-            template.prefix, template.admitted = f"{self.prefix}{template.namespace}/".encode(), self.token
+            template.prefix = f"{self.prefix}{template.namespace}/".encode()
+            template.admission_token = self.admission_token
         for index, size_max in template.size_limits:
             if not 0 < len((<str> event.values[index]).encode()) <= size_max:
                 return False
-        return event.has_plain_name
+        return event.has_valid_name
 
-    cdef int64_t stamp(self, LazyEvent event) except -1:
-        """Give an Event its key and uid and return its lease; 0, with nothing done, when it needs the pipeline."""
+    cdef int64_t assign_identity(self, LazyEvent event) except -1:
+        """Give an Event its etcd key and uid, and return its lease ID. Return 0 if the Event needs the pipeline."""
         cdef int64_t lease = self.lease.current() if self.accepts(event) else 0
         if lease:
-            event.key, event.name_start = event.template.prefix + event.key, len(event.template.prefix)
+            event.key = event.template.prefix + event.key
+            event.name_start = len(event.template.prefix)
             self.uids.draw_uuid(event.uid)
         return lease
 
     cdef bint put(self, LazyEvent event) except -1:
-        cdef int64_t lease = self.stamp(event)
-        cdef int64_t revision = lease and self.store.replace(event.key, event, 0, lease)
+        cdef int64_t lease = self.assign_identity(event)
+        cdef int64_t revision = self.store.compare_and_put(event.key, event, 0, lease) if lease else 0
         if revision:
-            self.leases.by_id[lease].keys.append(event.key)  # a shared lease gets too few keys to need a sweep
+            # Attach the key to the lease. A shared lease gets so few keys that its list never needs pruning.
+            self.leases.by_id[lease].keys.append(event.key)
             self.committed(event, revision)
         return lease != 0
 
     def writes(self, list events not None):
-        """The etcd writes (key, value, 0, lease) for ``events``, up to the first Event that needs the pipeline."""
+        """Return the etcd writes for ``events``, stopping at the first Event that needs the pipeline.
+
+        A write is (key, value, expected mod revision, lease ID). The expected revision is 0, because the key must not exist.
+        """
         cdef list writes = []
         cdef LazyEvent event
         for event in events:
-            # A copy, because the client may send the batch again to another server.
-            event = lazy_event(event.template, event.key, event.has_plain_name, event.values, self.clock.now_ns)
-            lease = self.stamp(event)
+            # Modify a copy, because the client may send the batch again to another server.
+            event = lazy_event(event.template, event.key, event.has_valid_name, event.values, self.clock.now_ns)
+            lease = self.assign_identity(event)
             if not lease:
                 break
             writes.append((event.key, event, 0, lease))
@@ -222,9 +240,9 @@ cdef class ServerSink(EventSink):
         """Record the commit of an Event. Its dict is built only for audit hooks that need it."""
         cdef Fingerprint fingerprint = self.log.trace.fingerprint
         self.log.record(event.template.user, "create", "events", event.key, revision)
-        fingerprint.note(event.hashed(fingerprint, revision))
+        fingerprint.add_hash(event.content_hash(fingerprint, revision))
         for hook in self.log.audit:
             if isinstance(hook, WriteObserver):
-                (<WriteObserver> hook).event_created(self.clock.now_ns, event.template.what, event, revision)
+                (<WriteObserver> hook).event_created(self.clock.now_ns, event.template.write_labels, event, revision)
             else:
-                hook(self.clock.now_ns, event.request(), event.made(revision), revision)
+                hook(self.clock.now_ns, event.request(), event.build(revision), revision)

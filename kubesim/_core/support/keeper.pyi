@@ -1,4 +1,4 @@
-"""See keeper.pyx."""
+"""Type stubs for the scheduler's fast path for Pod updates. The .pyx file of the same name has the documentation."""
 
 from typing import Any
 
@@ -6,6 +6,7 @@ from kubesim._core.support.delivery import Cache
 
 class Keeper:
     def __init__(
-        self, cache: Cache, records: dict[str, Any], unsettled: dict[str, Any], concerning: int, signal: int, started: int, starts: Any
+        self, cache: Cache, records: dict[str, Any], assumed: dict[str, Any], relevant_mask: int, signal_bit: int, start_time_bit: int,
+        started_rows: Any,
     ) -> None: ...
     def on_change(self, key: str, old: dict[str, Any] | None, new: dict[str, Any] | None) -> None: ...

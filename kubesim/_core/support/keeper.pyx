@@ -1,6 +1,6 @@
-"""A fast path for informer updates that matter to no one: it only refreshes the object in the scheduler's record of a Pod.
+"""The scheduler's fast path for Pod updates that do not affect scheduling, which most status updates do not.
 
-Most changes of a Pod are status updates that do not affect scheduling.
+For such an update it only stores the new version of the Pod in the scheduler's record, and the scheduler's Python handler is not called.
 """
 
 from libc.stdint cimport int64_t
@@ -9,39 +9,41 @@ from kubesim._core.support.delivery cimport Cache
 
 
 cdef class Keeper:
-    """A keyed handler of ``cache`` that sets ``records[uid].obj`` to the new state of an object.
+    """An informer handler that sets ``records[uid].obj`` to the new version of a Pod.
 
-    In any other case it sets the bit ``signal`` in ``cache.changed``, for which an ordinary handler listens: if the change has one of the
-    bits ``concerning``, the object was deleted, has no record, or its uid is in ``unsettled``. A change with the bit ``started`` also
-    appends the record's ``row`` to ``starts``.
+    ``cache`` is the Pod informer, and ``cache.changed`` is the bit mask of the fields that the current update has changed. If that mask has
+    ``start_time_bit``, the ``row`` of the record is also appended to ``started_rows``.
+
+    Some changes need the scheduler's full handler. For them this handler only sets ``signal_bit`` in ``cache.changed``, which triggers that
+    handler. This happens if the mask has a bit of ``relevant_mask``, or if the Pod was deleted, has no record, or is in ``assumed``.
     """
 
     cdef Cache cache
-    cdef dict records, unsettled
-    cdef int64_t concerning, signal, started
-    cdef object starts
+    cdef dict records, assumed  # both keyed by Pod uid
+    cdef int64_t relevant_mask, signal_bit, start_time_bit
+    cdef object started_rows
 
     def __init__(
-        self, Cache cache not None, dict records not None, dict unsettled not None, int64_t concerning, int64_t signal, int64_t started,
-        starts not None,
+        self, Cache cache not None, dict records not None, dict assumed not None, int64_t relevant_mask, int64_t signal_bit,
+        int64_t start_time_bit, started_rows not None,
     ):
         self.cache = cache
         self.records = records
-        self.unsettled = unsettled
-        self.concerning = concerning
-        self.signal = signal
-        self.started = started
-        self.starts = starts
+        self.assumed = assumed
+        self.relevant_mask = relevant_mask
+        self.signal_bit = signal_bit
+        self.start_time_bit = start_time_bit
+        self.started_rows = started_rows
 
     def on_change(self, key, old, new):
-        """Handle a change of the cache."""
+        """Handle one change of a Pod. Register this method with ``cache.add_keyed_handler``."""
         cdef object uid, record
-        if new is not None and not self.cache.changed & self.concerning:
+        if new is not None and not self.cache.changed & self.relevant_mask:
             uid = new["metadata"]["uid"]
             record = self.records.get(uid)
-            if record is not None and uid not in self.unsettled:
-                if self.cache.changed & self.started:
-                    self.starts.append(record.row)
+            if record is not None and uid not in self.assumed:
+                if self.cache.changed & self.start_time_bit:
+                    self.started_rows.append(record.row)
                 record.obj = new
                 return
-        self.cache.changed |= self.signal
+        self.cache.changed |= self.signal_bit

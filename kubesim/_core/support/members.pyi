@@ -1,4 +1,4 @@
-"""See members.pyx."""
+"""Type stubs for the counts of one owner's Pods. The .pyx file of the same name has the documentation."""
 
 from typing import Any
 

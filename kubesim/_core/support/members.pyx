@@ -1,7 +1,7 @@
-"""Counts of an owner's Pods by state and by label set, updated incrementally.
+"""Counts of the Pods of one owner, such as a ReplicaSet, by state and by label set.
 
-A Pod is finished, terminating, ready, or waiting to become ready. The reference is a full recount,
-``controllers/owned_pods.py:PodGroup.check``.
+The counts are updated with each watch event, so a controller need not scan its Pods to reconcile. A Pod is finished, terminating, ready, or
+waiting to become ready. ``PodGroup`` in ``controllers/owned_pods.py`` is the subclass in use, and its ``check`` verifies the counts.
 """
 
 from bisect import bisect_right, insort
@@ -18,7 +18,7 @@ FINISHED, WAITING, READY, TERMINATING = IS_FINISHED, IS_WAITING, IS_READY, IS_TE
 
 
 cpdef int state_of(object obj) except -1:
-    """FINISHED (Succeeded or Failed), TERMINATING (has a deletionTimestamp), READY or WAITING."""
+    """Return a Pod's state: FINISHED (Succeeded or Failed), TERMINATING (has a deletionTimestamp), READY or WAITING."""
     cdef object status = value_in(obj, "status") or {}
     cdef object phase = value_in(status, "phase")
     if phase == "Succeeded" or phase == "Failed":
@@ -31,7 +31,7 @@ cpdef int state_of(object obj) except -1:
     return IS_WAITING
 
 
-cdef int subtract(dict counts, frozenset labels) except -1:
+cdef int decrement(dict counts, frozenset labels) except -1:
     cdef object left = counts[labels] - 1
     if left:
         counts[labels] = left
@@ -41,7 +41,7 @@ cdef int subtract(dict counts, frozenset labels) except -1:
 
 
 cdef class Group:
-    """The Pods of one owner, by key. A subclass implements ``since_ns``."""
+    """The counts of one owner's Pods, which are identified by their informer keys. A subclass implements ``since_ns``."""
 
     def __init__(self):
         self.states = {}
@@ -50,7 +50,7 @@ cdef class Group:
         self.label_set = frozenset()
 
     def since_ns(self, obj):
-        """When a ready Pod became ready."""
+        """Return the time at which a ready Pod became ready."""
         raise NotImplementedError
 
     def count(self, int state):
@@ -64,7 +64,10 @@ cdef class Group:
         return self.label_set
 
     cpdef int enter(self, str key, object obj) except -1:
-        """Count a Pod. One that has left keeps its position in ``states``. O(1), or O(log n) while ``times`` are kept."""
+        """Add a Pod to the counts. O(1), or O(log n) while ``times`` is maintained.
+
+        A Pod that was counted before keeps its position in ``states``.
+        """
         cdef int state = state_of(obj)
         cdef frozenset labels = self.labels_of(obj)
         self.states[key] = state
@@ -77,23 +80,23 @@ cdef class Group:
         return 0
 
     cpdef int leave(self, str key, object obj) except -1:
-        """Stop counting a Pod; ``obj`` is the state that was counted. Its key stays in ``states``."""
+        """Subtract a Pod from the counts. ``obj`` must be the version that was counted. Its key stays in ``states``."""
         cdef int state = self.states[key]
         cdef frozenset labels = self.labels_of(obj)
         self.counts[state] -= 1
-        subtract(self.labels_all, labels)
+        decrement(self.labels_all, labels)
         if state == IS_WAITING or state == IS_READY:
-            subtract(self.labels_active, labels)
+            decrement(self.labels_active, labels)
         if state == IS_READY and self.times is not None:
             del self.times[bisect_right(self.times, self.since_ns(obj)) - 1]
         return 0
 
     cpdef bint move(self, str key, object old, object new) except -1:
-        """Count the update of a Pod whose labels are unchanged. Return whether its state, or the time when it became ready, has changed."""
-        cdef int before = self.states[key], state = state_of(new)
-        if state == before and (state != IS_READY or self.since_ns(old) == self.since_ns(new)):
+        """Update the counts for a Pod whose labels are unchanged. Return whether its state or the time it became ready has changed."""
+        cdef int old_state = self.states[key], state = state_of(new)
+        if state == old_state and (state != IS_READY or self.since_ns(old) == self.since_ns(new)):
             return False
-        if before == IS_WAITING and state == IS_READY and self.times is None:  # the common case
+        if old_state == IS_WAITING and state == IS_READY and self.times is None:  # the common case
             self.states[key] = state
             self.counts[IS_WAITING] -= 1
             self.counts[IS_READY] += 1

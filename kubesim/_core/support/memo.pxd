@@ -1,8 +1,9 @@
-# A cache by object identity.
+# Caches the result of a pure function by the identity (the address) of its argument.
 
 cdef class IdentityMemo:
     cdef object __weakref__
     cdef object function
     cdef Py_ssize_t size_max
-    # By address: the result, and the object, which is thus kept alive. Pairs would be more objects for the garbage collector.
+    # Both dicts are keyed by the argument's address. ``objects`` keeps the argument alive, so that its address is not reused.
+    # One dict of (argument, result) tuples would give the garbage collector more objects to scan.
     cdef dict results, objects

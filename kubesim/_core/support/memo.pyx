@@ -1,29 +1,30 @@
 """Caches the result of a pure function by the identity of its argument.
 
-Such caches are read a dozen times for each write and nearly always hit, so the call itself is most of the cost. The reference
-implementation is in ``tests/api/reference_memo.py``.
+Stored Kubernetes objects are never modified, so identity is a valid key. Such caches are read a dozen times for each API write and nearly
+always hit. The call overhead is thus most of the cost, which is why this module is compiled. The reference implementation is in
+``tests/api/reference_memo.py``.
 """
 
 from contextlib import contextmanager
 from itertools import islice
 from weakref import WeakValueDictionary
 
-cdef int retaining = 0  # open ``retained`` blocks
+cdef int retained_depth = 0  # the number of open ``retained`` blocks
 cdef object memos = WeakValueDictionary()
-cdef list tables = []
-cdef object UNKNOWN = object()
+cdef list module_caches = []
+cdef object UNKNOWN = object()  # marks a cache miss, since None is a valid result
 
 
 def module_cache():
     """A new dict that ``clear_memos`` empties. It is never freed, so it is for module-level caches only."""
     table = {}
-    tables.append(table)
+    module_caches.append(table)
     return table
 
 
 def clear_memos():
-    """Empty every IdentityMemo and module cache. They outlive a cluster, and hold its objects until they are full."""
-    for table in tables:
+    """Empty every IdentityMemo and module cache. These caches outlive a cluster, and would keep its objects alive until evicted."""
+    for table in module_caches:
         table.clear()
     for reference in memos.valuerefs():
         memo = reference()
@@ -33,21 +34,21 @@ def clear_memos():
 
 @contextmanager
 def retained():
-    """Evict nothing inside this block: two passes over more objects than a cache holds would otherwise miss every time."""
-    global retaining
-    retaining += 1
+    """Suspend eviction inside this block. Otherwise two passes over more objects than a cache can hold would miss every time."""
+    global retained_depth
+    retained_depth += 1
     try:
         yield
     finally:
-        retaining -= 1
+        retained_depth -= 1
 
 
 cpdef make_room(dict entries, Py_ssize_t size_max):
-    """Before one more entry: shrink a full cache to seven eighths of ``size_max``, oldest first. O(1), amortised.
+    """If the cache ``entries`` is full, evict its oldest entries down to seven eighths of ``size_max``. Call this before an insert.
 
-    Dropping only the oldest entry is not O(1), because a dict scans past all deleted ones to find it.
+    This is amortised O(1). Evicting one entry at a time would not be, because a dict scans past all deleted entries to find its oldest.
     """
-    if len(entries) >= size_max and not retaining:
+    if len(entries) >= size_max and not retained_depth:
         for key in list(islice(entries, len(entries) - size_max + size_max // 8 + 1)):
             del entries[key]
 
@@ -79,7 +80,7 @@ cdef class IdentityMemo:
         return value
 
     def remember(self, obj, value):
-        """Set the result for ``obj``; for instance, that defaulting a defaulted object returns it unchanged."""
+        """Store ``value`` as the result for ``obj``, for example to record that a defaulted object needs no defaulting."""
         cdef object address = <Py_ssize_t> <void*> obj
         if address not in self.results:
             make_room(self.results, self.size_max)  # first, so that no result outlives its object

@@ -1,9 +1,9 @@
 # cython: overflowcheck=False
-"""The protobuf codec of etcd's and Kubernetes' messages: dicts in, dicts out, driven by one ``Layout`` per message type.
+"""The protobuf codec for the messages of etcd and Kubernetes. A message is a dict, and a ``Layout`` describes each message type.
 
 In proto3 (etcd) a zero is not sent and repeated numbers are packed. In proto2 (Kubernetes) every present field is sent, unpacked. Unknown
-fields are skipped, and the last member of a union wins. A KeyValue of the store is encoded directly. The reference implementations are
-tests/etcd/plain_codec.py and Google's library.
+fields are skipped. A *union* is a protobuf ``oneof``, of which the last member on the wire wins. A ``KeyValue`` record of the store is
+encoded directly, without a dict. The reference implementations are tests/etcd/plain_codec.py and Google's library.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -16,10 +16,10 @@ from struct import pack, unpack
 
 from kubesim._core.store.records cimport KeyValue
 
-DEF FIRST_BYTES = 512
-DEPTH_MAX = 100  # as protobuf's own limit: a request nested deeper is refused, not followed
+DEF STACK_BUFFER_BYTES = 512
+DEPTH_MAX = 100  # messages that are nested deeper are refused, as by Google's library
 
-cdef enum:
+cdef enum:  # wire types, which are the low three bits of a tag
     WIRE_VARINT = 0
     WIRE_64 = 1
     WIRE_BYTES = 2
@@ -37,8 +37,10 @@ cdef enum Kind:
     INT32 = 8
     DOUBLE = 9
 
-KINDS = {"int64": INT64, "uint64": UINT64, "uint32": UINT32, "bool": BOOL, "bytes": BYTES, "string": STRING, "enum": ENUM, "message": MESSAGE}
-KINDS |= {"int32": INT32, "double": DOUBLE}
+KINDS = {
+    "int64": INT64, "uint64": UINT64, "uint32": UINT32, "bool": BOOL, "bytes": BYTES, "string": STRING, "enum": ENUM, "message": MESSAGE,
+    "int32": INT32, "double": DOUBLE,
+}
 
 
 class DecodeError(ValueError):
@@ -51,7 +53,7 @@ cdef struct Writer:
     unsigned char* data
     Py_ssize_t size
     Py_ssize_t capacity
-    bint is_owned          # ``data`` came from malloc
+    bint is_owned          # ``data`` came from malloc; until then it is the caller's stack buffer
 
 
 cdef int reserve(Writer* writer, Py_ssize_t more) except -1:
@@ -99,7 +101,7 @@ cdef int put_sized(Writer* writer, bytes data) except -1:
 
 
 cdef int put_size_before(Writer* writer, Py_ssize_t start) except -1:
-    """Insert the length of what was written since ``start`` before it."""
+    """Insert a length prefix at ``start``, for the bytes that were written since that position."""
     cdef Py_ssize_t size = writer.size - start, more = 1
     cdef uint64_t number = size
     while number > 0x7F:
@@ -126,6 +128,7 @@ cdef uint64_t number_of(Field field, object item) except? 0xFFFFFFFFFFFFFFFF:
 
 
 cdef int put_key_value(Writer* writer, KeyValue record) except -1:
+    # Write etcd's mvccpb.KeyValue. The constants are the tags of its fields: field number << 3 | wire type.
     put_varint(writer, 0x0A)
     put_sized(writer, record.key)
     if record.create_revision:
@@ -136,9 +139,9 @@ cdef int put_key_value(Writer* writer, KeyValue record) except -1:
     if record.version:
         put_varint(writer, 0x20)
         put_varint(writer, <uint64_t> record.version)
-    if record.held:
+    if record.stored_value:
         put_varint(writer, 0x2A)
-        put_sized(writer, <bytes?> record.held)
+        put_sized(writer, <bytes?> record.stored_value)
     if record.lease:
         put_varint(writer, 0x30)
         put_varint(writer, <uint64_t> record.lease)
@@ -155,25 +158,25 @@ cdef int put_message(Writer* writer, Layout layout, object value) except -1:
             continue
         if field.is_map:
             for key in sorted(item):
-                put_one(writer, field, {"key": key, "value": item[key]})
+                put_field(writer, field, {"key": key, "value": item[key]})
         elif field.is_repeated:
             if field.tag & 7 == WIRE_BYTES or layout.is_proto2:
                 for one in item:
-                    put_one(writer, field, one)
+                    put_field(writer, field, one)
             elif item:
                 put_packed(writer, field, item)
         elif field.kind == MESSAGE or layout.is_proto2:
-            put_one(writer, field, item)
+            put_field(writer, field, item)
         elif field.kind == ENUM:
             if number_of(field, item):
-                put_one(writer, field, item)
+                put_field(writer, field, item)
         elif field.in_union or item:
-            put_one(writer, field, item)
+            put_field(writer, field, item)
     return 0
 
 
-cdef int put_one(Writer* writer, Field field, object item) except -1:
-    cdef Py_ssize_t start, before = writer.size
+cdef int put_field(Writer* writer, Field field, object item) except -1:
+    cdef Py_ssize_t start, size_before_tag = writer.size
     if field.to_wire is not None:
         item = field.to_wire(item)
     put_varint(writer, field.tag)
@@ -190,7 +193,7 @@ cdef int put_one(Writer* writer, Field field, object item) except -1:
         else:
             put_message(writer, field.message, item)
         if field.is_inline and writer.size == start:
-            writer.size = before
+            writer.size = size_before_tag  # omit an empty inline message, including its tag
         else:
             put_size_before(writer, start)
     else:
@@ -214,7 +217,7 @@ cdef struct Reader:
     Py_ssize_t size
 
 
-cdef uint64_t take_varint(Reader* reader) except? 0xFFFFFFFFFFFFFFFF:
+cdef uint64_t read_varint(Reader* reader) except? 0xFFFFFFFFFFFFFFFF:
     cdef uint64_t number = 0
     cdef int shift = 0
     cdef unsigned char byte
@@ -243,7 +246,7 @@ cdef object from_number(Field field, uint64_t number):
     return number & 0xFFFFFFFF if field.kind == UINT32 else number
 
 
-cdef int put_item(dict value, Field field, object item) except -1:
+cdef int store_field(dict value, Field field, object item) except -1:
     cdef list items
     if field.from_wire is not None:
         item = field.from_wire(item)
@@ -263,8 +266,8 @@ cdef int put_item(dict value, Field field, object item) except -1:
     return 0
 
 
-cdef dict take_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth):
-    cdef dict value = {}, part
+cdef dict read_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth):
+    cdef dict value = {}, nested
     cdef Field field
     cdef uint64_t tag, size
     cdef Py_ssize_t end
@@ -274,55 +277,55 @@ cdef dict take_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth
     if depth > DEPTH_MAX:
         raise DecodeError("the message is nested too deeply")
     while reader.at < stop:
-        tag = take_varint(reader)
+        tag = read_varint(reader)
         field = layout.by_tag.get(tag)
         if field is None:
-            skip(reader, tag)
+            skip_field(reader, tag)
             continue
         if field.in_union:
-            for other in layout.union:  # the last one counts
+            for other in layout.union:  # the last member of a union wins
                 if other != field.name:
                     value.pop(other, None)
         if tag & 7 == WIRE_64:
-            skip(reader, tag)
-            put_item(value, field, unpack("<d", reader.data[reader.at - 8 : reader.at])[0])
+            skip_field(reader, tag)
+            store_field(value, field, unpack("<d", reader.data[reader.at - 8 : reader.at])[0])
             continue
         if tag & 7 != WIRE_BYTES:
-            put_item(value, field, from_number(field, take_varint(reader)))
+            store_field(value, field, from_number(field, read_varint(reader)))
             continue
-        size = take_varint(reader)
+        size = read_varint(reader)
         if reader.at > stop or size > <uint64_t> (stop - reader.at):
             raise DecodeError("unexpected EOF")
         end = reader.at + <Py_ssize_t> size
         if field.kind == BYTES:
-            put_item(value, field, PyBytes_FromStringAndSize(<const char*> reader.data + reader.at, end - reader.at))
+            store_field(value, field, PyBytes_FromStringAndSize(<const char*> reader.data + reader.at, end - reader.at))
             reader.at = end
         elif field.kind == STRING:
-            put_item(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, end - reader.at, errors))
+            store_field(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, end - reader.at, errors))
             reader.at = end
         elif field.kind == MESSAGE:
-            part = take_message(reader, field.message, end, depth + (not field.is_map))
+            nested = read_message(reader, field.message, end, depth + (not field.is_map))
             if not field.is_repeated and field.from_wire is None and not field.is_inline and field.name in value:
-                part = {**<dict> value[field.name], **part}  # a message that comes in parts is one message
-            put_item(value, field, part)
+                nested = {**<dict> value[field.name], **nested}  # protobuf merges repeated occurrences of a message field
+            store_field(value, field, nested)
         else:  # packed numbers
             while reader.at < end:
-                put_item(value, field, from_number(field, take_varint(reader)))
+                store_field(value, field, from_number(field, read_varint(reader)))
             reader.at = end
     if reader.at != stop:
         raise DecodeError("unexpected EOF")
     return value
 
 
-cdef int skip(Reader* reader, uint64_t tag) except -1:
+cdef int skip_field(Reader* reader, uint64_t tag) except -1:
     cdef uint64_t size = 0
     if tag & 7 == WIRE_VARINT:
-        take_varint(reader)
+        read_varint(reader)
         return 0
     if tag & 7 == WIRE_64:
         size = 8
     elif tag & 7 == WIRE_BYTES:
-        size = take_varint(reader)
+        size = read_varint(reader)
     elif tag & 7 == WIRE_32:
         size = 4
     else:
@@ -333,7 +336,7 @@ cdef int skip(Reader* reader, uint64_t tag) except -1:
     return 0
 
 
-# -- tables
+# -- message types
 
 cdef class Field:
     """One field of a message."""
@@ -363,19 +366,29 @@ cdef class Layout:
         self.union = []
 
     def add(
-        self, str name not None, int number, str kind not None, bint in_union=False, bint is_repeated=False, tuple enum=(), Layout message=None,
-        *, bint keeps_zero=False, bint is_inline=False, bint is_map=False, tuple convert=(None, None),
+        self, str name not None, int number, str kind not None, bint in_union=False, bint is_repeated=False, tuple enum=(),
+        Layout message=None, *, bint keeps_zero=False, bint is_inline=False, bint is_map=False, tuple convert=(None, None),
     ):
-        """Add a field. ``enum`` holds its names by number, and ``message`` is the layout of its type.
+        """Add a field. ``kind`` is a key of KINDS.
 
-        ``keeps_zero``: a decoded zero stays in the dict. ``is_inline``: the nested message's fields are in the parent's dict. ``convert`` is
-        the pair of functions to and from the wire value. ``is_map``: the message has a key and a value, and ``convert`` returns that pair.
+        - ``enum``: the names of an enum's values, by number.
+        - ``message``: the layout of a nested message.
+        - ``keeps_zero``: a decoded zero value stays in the dict.
+        - ``is_inline``: the nested message's fields are in the parent's dict.
+        - ``convert``: a pair of functions, to and from the wire value.
+        - ``is_map``: the nested message has a key and a value, and the second function of ``convert`` returns them as a pair.
         """
         cdef Field field = Field()
-        field.keeps_zero, field.is_inline, field.is_map = keeps_zero or in_union or message is not None, is_inline, is_map
+        field.keeps_zero = keeps_zero or in_union or message is not None
+        field.is_inline = is_inline
+        field.is_map = is_map
         field.to_wire, field.from_wire = convert
-        field.name, field.kind, field.in_union, field.is_repeated = name, KINDS[kind], in_union, is_repeated
-        field.enum, field.message = enum, message
+        field.name = name
+        field.kind = KINDS[kind]
+        field.in_union = in_union
+        field.is_repeated = is_repeated
+        field.enum = enum
+        field.message = message
         field.enum_numbers = {each: i for i, each in enumerate(enum)}
         is_sized = field.kind in (BYTES, STRING, MESSAGE)
         field.tag = number << 3 | (WIRE_BYTES if is_sized else WIRE_64 if field.kind == DOUBLE else WIRE_VARINT)
@@ -388,9 +401,9 @@ cdef class Layout:
 
     def encode(self, value):
         """Encode a message; keys that are not its fields are ignored. O(bytes · depth)."""
-        cdef unsigned char[FIRST_BYTES] first
+        cdef unsigned char[STACK_BUFFER_BYTES] stack_buffer
         cdef Writer writer
-        writer.data, writer.size, writer.capacity, writer.is_owned = first, 0, FIRST_BYTES, False
+        writer.data, writer.size, writer.capacity, writer.is_owned = stack_buffer, 0, STACK_BUFFER_BYTES, False
         try:
             put_message(&writer, self, value)
             return PyBytes_FromStringAndSize(<const char*> writer.data, writer.size)
@@ -402,14 +415,14 @@ cdef class Layout:
         """Return the fields of a message. Raises DecodeError. O(bytes)."""
         cdef Reader reader
         reader.data, reader.at, reader.size = <const unsigned char*> PyBytes_AS_STRING(data), 0, PyBytes_GET_SIZE(data)
-        return take_message(&reader, self, reader.size, 0)
+        return read_message(&reader, self, reader.size, 0)
 
 
 def encode_key_value(KeyValue record not None):
-    """Return a record of the store as a KeyValue; a deleted one has its key and mod revision only."""
-    cdef unsigned char[FIRST_BYTES] first
+    """Encode a record of the store as etcd's KeyValue message. A delete has only its key and mod revision."""
+    cdef unsigned char[STACK_BUFFER_BYTES] stack_buffer
     cdef Writer writer
-    writer.data, writer.size, writer.capacity, writer.is_owned = first, 0, FIRST_BYTES, False
+    writer.data, writer.size, writer.capacity, writer.is_owned = stack_buffer, 0, STACK_BUFFER_BYTES, False
     try:
         put_key_value(&writer, record)
         return PyBytes_FromStringAndSize(<const char*> writer.data, writer.size)

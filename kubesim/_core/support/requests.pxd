@@ -1,4 +1,4 @@
-# API requests, and where a resource is stored.
+# API requests, the base class of the in-process API client, and the description of where a resource is stored in etcd.
 
 cdef class Request:
     cdef public object verb, resource, namespace, name, obj, subresource, options, user
@@ -7,14 +7,14 @@ cdef class Request:
 cdef class RequestSender:
     cdef public object user
     cdef object call                # takes a Request and returns the response
-    cdef public bint is_halted
+    cdef public bint is_halted      # the client is paused or disconnected, so requests do not reach ``call``
 
 
 cdef class StorageDescriptor:
     cdef readonly str name
-    cdef readonly str prefix        # of the keys
+    cdef readonly str prefix        # of the resource's etcd keys
     cdef readonly bint namespaced
-    cdef readonly bint is_policy
-    cdef readonly bint is_traced
+    cdef readonly bint is_policy    # admission depends on the objects of this resource
+    cdef readonly bint is_traced    # written objects are hashed in full into the digest of the simulation
 
     cpdef bytes key(self, namespace, name)

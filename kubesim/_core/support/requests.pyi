@@ -1,4 +1,4 @@
-"""See requests.pyx."""
+"""Type stubs for API requests and storage descriptors. The .pyx file of the same name has the documentation."""
 
 from collections.abc import Callable, Mapping
 from typing import Any

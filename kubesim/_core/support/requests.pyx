@@ -1,4 +1,7 @@
-"""API requests, their synchronous sender, and each resource's storage descriptor. They are compiled because every write uses them."""
+"""API requests, the base class of the in-process API client, and the description of where a resource is stored in etcd.
+
+They are compiled because every write uses them.
+"""
 
 NO_OPTIONS = {}
 
@@ -28,7 +31,10 @@ cdef class Request:
 
 
 cdef class RequestSender:
-    """Sends the requests of ``user`` to a synchronous ``call``. A subclass implements ``halted`` and ``unanswered``."""
+    """The base class of the in-process API client. It passes the requests of ``user`` to ``call``, the apiserver's synchronous handler.
+
+    A subclass implements ``halted`` and ``unanswered``. It sets ``is_halted`` while the client is paused or disconnected.
+    """
 
     def __init__(self, user not None, call not None):
         self.user = user
@@ -64,7 +70,11 @@ cdef class RequestSender:
 
 
 cdef class StorageDescriptor:
-    """Where the objects of one resource are stored. ``is_policy``: admission depends on them. ``is_traced``: the trace hashes them whole."""
+    """Describes how the objects of one resource are stored. ``prefix`` begins their etcd keys.
+
+    ``is_policy`` means that admission depends on these objects. ``is_traced`` means that each written object is hashed in full into the
+    digest of the simulation.
+    """
 
     def __init__(self, str name not None, str prefix not None, bint namespaced, bint is_policy, bint is_traced):
         self.name = name
@@ -74,5 +84,5 @@ cdef class StorageDescriptor:
         self.is_traced = is_traced
 
     cpdef bytes key(self, namespace, name):
-        """The key of an object."""
+        """Return the etcd key of an object."""
         return (f"{self.prefix}{namespace}/{name}" if self.namespaced else f"{self.prefix}{name}").encode()

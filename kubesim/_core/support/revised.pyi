@@ -1,5 +1,4 @@
-"""See revised.pyx."""
-
+"""Type stubs for the helpers that compare two versions of an object. The .pyx file of the same name has the documentation."""
 
 from kubesim.types import Object
 

@@ -1,4 +1,7 @@
-"""Helpers for updates of a stored object. Unchanged fields are shared with the old state, so they are recognised by identity."""
+"""Helpers with which the apiserver compares and merges the old and the new version of an object during an update.
+
+The new version shares its unchanged fields with the old one, so an unchanged field is recognised by identity.
+"""
 
 from cpython.dict cimport PyDict_Copy, PyDict_Next, PyDict_SetItem
 from cpython.list cimport PyList_GET_SIZE
@@ -9,8 +12,9 @@ from kubesim._core.support.texts cimport is_plain_ipv4
 
 
 def others(after not None, before not None, tuple names not None):
-    """List those of the fields ``names`` that have changed and need validation. A single valid address, ``[{"ip": "10.0.0.1"}]``, needs
-    none.
+    """Return those of the field ``names`` whose values differ, by identity, between the dicts ``after`` and ``before``.
+
+    A field that holds a single valid address, such as ``[{"ip": "10.0.0.1"}]``, is left out because it needs no further validation.
     """
     changed = [name for name in names if value_in(after, name) is not value_in(before, name)]
     return [name for name in changed if not is_one_address(value_in(after, name))]
@@ -25,7 +29,7 @@ cdef bint is_one_address(object value) except -1:
 
 
 def keep_all_but_status(new not None, old not None):
-    """``old`` with the status and metadata of ``new``: what an update of the status subresource does."""
+    """Return a copy of ``old`` with the status and metadata of ``new``, as an update of the status subresource needs."""
     cdef object obj = PyDict_Copy(old)
     PyDict_SetItem(obj, "metadata", new["metadata"])
     if "status" in new:

@@ -1,4 +1,4 @@
-"""Observers of the apiserver's writes: the last few writes, and counts and latencies for the metrics.
+"""Observers that the apiserver calls after each write: one keeps the most recent writes, and one collects counts and latencies.
 
 The reference implementation of ``Tally`` is in ``tests/observe/reference_tally.py``.
 """
@@ -9,11 +9,15 @@ from collections import deque
 
 from kubesim._core.support.mappings cimport value_in
 
-What = tuple  # (user, verb, resource, subresource)
+WriteLabels = tuple  # (user, verb, resource, subresource)
 
 
 cdef class WriteObserver:
-    """An audit hook that does not need the dict of a new Event. It gets ``event_created``, so that the Event can stay unbuilt."""
+    """An audit hook of the apiserver that does not force Events to be built.
+
+    A new Event is stored as a ``LazyEvent``, whose dict is built only when it is read. An ordinary hook gets that dict. An observer gets
+    the ``LazyEvent`` itself, through ``event_created``.
+    """
 
     def __call__(self, int64_t time_ns, Request request not None, obj, int64_t revision):
         self.wrote(time_ns, request, obj, revision)
@@ -22,7 +26,7 @@ cdef class WriteObserver:
         """Observe a write."""
         raise NotImplementedError
 
-    cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
+    cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision):
         """Observe a new ``LazyEvent``; ignored by default."""
 
 
@@ -31,7 +35,10 @@ cdef enum:
 
 
 cdef class RecentWrites(WriteObserver):
-    """The last ``size_max`` writes. Their fields lie in one flat queue, so a write leaves no container for the garbage collector."""
+    """Keeps the last ``size_max`` writes.
+
+    Their fields are stored in one flat deque, ROW_SIZE for each write, so that no tuples are left for the garbage collector to scan.
+    """
 
     cdef object fields
 
@@ -42,13 +49,18 @@ cdef class RecentWrites(WriteObserver):
         name = request.name or value_in(obj["metadata"], "name") or ""
         self.fields.extend((time_ns, revision, request.user, request.verb, request.resource, request.subresource, request.namespace, name))
 
-    cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
-        self.fields.extend((time_ns, revision, what[0], what[1], what[2], what[3], None, event))
+    cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision):
+        # The event is stored in place of the name. ``rows`` reads its namespace and name from it.
+        self.fields.extend((time_ns, revision, write_labels[0], write_labels[1], write_labels[2], write_labels[3], None, event))
 
     def rows(self):
         """Yield (time_ns, revision, user, verb, resource, subresource, namespace, name), oldest first."""
         for row in zip(*[iter(self.fields)] * ROW_SIZE):
-            yield row if isinstance(row[7], str) else (*row[:6], row[7].template.namespace, row[7].name)
+            name_or_event = row[7]
+            if isinstance(name_or_event, str):
+                yield row
+            else:
+                yield (*row[:6], name_or_event.template.namespace, name_or_event.name)
 
 
 @cython.final
@@ -58,53 +70,55 @@ cdef class Count:
 
 
 cdef class Tally(WriteObserver):
-    """Counts writes by (user, verb, resource, subresource), and measures latencies of the objects of ``resource``.
+    """Counts writes by (user, verb, resource, subresource), and measures latencies for the objects of ``resource``.
 
-    A latency runs from an object's creation to a write of a subresource in ``stops``, which maps subresources to phases. With a phase, only
-    the first write that reports it counts, and ends the object's measurements. With "", every write counts.
+    A latency is the time from an object's creation to a write of one of the subresources in ``milestones``, which maps each of them to a
+    ``status.phase``. If the phase is "", every write of the subresource is measured. Otherwise only the first write that reports this phase
+    is measured, and the object is no longer timed after it.
     """
 
-    def __init__(self, str resource not None, stops not None):
+    def __init__(self, str resource not None, milestones not None):
         self.resource = resource
-        self.stops = {subresource: (phase, []) for subresource, phase in stops.items()}
+        self.milestones = {subresource: (phase, []) for subresource, phase in milestones.items()}
         self.table = {}
         self.created_ns = {}
 
     @property
     def counts(self):
         """The number of writes for each (user, verb, resource, subresource)."""
-        return {what: (<Count> count).number for what, count in self.table.items()}
+        return {write_labels: (<Count> count).number for write_labels, count in self.table.items()}
 
     def times_ns(self, str subresource not None):
-        """The latencies for a subresource of ``stops``, in the order of the writes."""
-        return self.stops[subresource][1]
+        """The latencies for a subresource of ``milestones``, in the order of the writes."""
+        return self.milestones[subresource][1]
 
     cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision):
-        self.add((request.user, request.verb, request.resource, request.subresource))
+        self.count_write((request.user, request.verb, request.resource, request.subresource))
         if request.resource == self.resource:
-            self.time(time_ns, request, obj)
+            self.track_latency(time_ns, request, obj)
 
-    cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
-        self.add(what)
+    cpdef object event_created(self, int64_t time_ns, tuple write_labels, object event, int64_t revision):
+        self.count_write(write_labels)
 
-    cdef int add(self, tuple what) except -1:
-        cdef Count count = self.table.get(what)
+    cdef int count_write(self, tuple write_labels) except -1:
+        cdef Count count = self.table.get(write_labels)
         if count is None:
-            count = self.table[what] = Count.__new__(Count)
+            count = self.table[write_labels] = Count.__new__(Count)
         count.number += 1
         self.write_count += 1
         return 0
 
-    cdef int time(self, int64_t time_ns, Request request, object obj) except -1:
-        """Start, record or drop an object's latency."""
+    cdef int track_latency(self, int64_t time_ns, Request request, object obj) except -1:
+        """Start timing an object at its creation, record a latency at a milestone, or stop timing it at its deletion."""
         cdef object uid = value_in(obj["metadata"], "uid"), created_ns
-        cdef tuple stop = self.stops.get(request.subresource)
-        if stop is not None:
-            if stop[0] and value_in(obj["status"], "phase") != stop[0]:
+        cdef tuple milestone = self.milestones.get(request.subresource)
+        if milestone is not None:
+            phase = milestone[0]  # a milestone is (phase, latencies)
+            if phase and value_in(obj["status"], "phase") != phase:
                 return 0
-            created_ns = self.created_ns.pop(uid, None) if stop[0] else self.created_ns.get(uid)
+            created_ns = self.created_ns.pop(uid, None) if phase else self.created_ns.get(uid)
             if created_ns is not None:
-                (<list> stop[1]).append(time_ns - <int64_t> created_ns)
+                (<list> milestone[1]).append(time_ns - <int64_t> created_ns)
         elif request.verb == "delete":
             self.created_ns.pop(uid, None)
         elif request.verb == "create" and not request.subresource:

@@ -1,4 +1,4 @@
-"""See texts.pyx."""
+"""Type stubs for the fast validity checks of names and addresses. The .pyx file of the same name has the documentation."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,7 @@
 """Fast checks that names, labels, addresses and whole metadata are valid, without regular expressions.
 
-They accept only the common forms. False does not mean invalid: the caller then runs the full validation in ``kubesim/api``, which is also
-the reference implementation.
+They accept only the common forms, which the function names call *plain*. False does not mean invalid: the caller then runs the full
+validation in ``kubesim/api``, which is also the reference implementation.
 """
 
 from cpython.dict cimport PyDict_Next
@@ -18,7 +18,7 @@ cdef extern from "Python.h":
 cdef enum:
     LABEL_MAX = 63
     SUBDOMAIN_MAX = 253
-    ANNOTATIONS_MAX = 65_536  # characters, of up to four bytes each
+    ANNOTATIONS_MAX = 65_536  # in characters; at four bytes each, this is the apiserver's limit of 256 KiB
 
 
 cdef bint read_ipv4(const unsigned char* at, Py_ssize_t size, uint64_t* number) noexcept:
@@ -31,7 +31,7 @@ cdef bint read_ipv4(const unsigned char* at, Py_ssize_t size, uint64_t* number) 
             dots += 1
             number[0] = number[0] << 8 | <uint64_t> value
             value = -1
-        elif c"0" <= at[index] <= c"9" and value:
+        elif c"0" <= at[index] <= c"9" and value:  # a digit after a leading zero is refused
             value = max(value, 0) * 10 + at[index] - c"0"
             if value > 255:
                 return False
@@ -51,7 +51,7 @@ cpdef bint is_plain_ipv4(text) except -1:
 
 def is_plain_network(str text not None):
     """Whether a string is an IPv4 CIDR with a prefix length from 10 to 32 and no host bits."""
-    cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) - 3
+    cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) - 3  # the length of the address, without "/NN"
     cdef const unsigned char* at = PyUnicode_1BYTE_DATA(text)
     cdef uint64_t number
     cdef int bits
@@ -63,28 +63,28 @@ def is_plain_network(str text not None):
     return not number & ((<uint64_t> 1 << (32 - bits)) - 1)
 
 
-cdef inline bint is_lower_or_digit(unsigned char each) noexcept:
-    return c"a" <= each <= c"z" or c"0" <= each <= c"9"
+cdef inline bint is_lower_or_digit(unsigned char character) noexcept:
+    return c"a" <= character <= c"z" or c"0" <= character <= c"9"
 
 
 cdef bint is_subdomain(const unsigned char* at, Py_ssize_t size, bint is_start=False) noexcept:
     """Whether the characters are a DNS subdomain (RFC 1123), or with ``is_start`` the beginning of one."""
-    cdef unsigned char before = c"."
+    cdef unsigned char previous = c"."
     cdef Py_ssize_t index
     for index in range(size):
         if at[index] == c"-":
-            if before == c".":
+            if previous == c".":
                 return False
         elif at[index] == c".":
-            if not is_lower_or_digit(before):
+            if not is_lower_or_digit(previous):
                 return False
         elif not is_lower_or_digit(at[index]):
             return False
-        before = at[index]
-    return size and (is_start or is_lower_or_digit(before)) and size <= SUBDOMAIN_MAX
+        previous = at[index]
+    return size and (is_start or is_lower_or_digit(previous)) and size <= SUBDOMAIN_MAX
 
 
-cdef bint is_value(const unsigned char* at, Py_ssize_t size) noexcept:
+cdef bint is_label_value(const unsigned char* at, Py_ssize_t size) noexcept:
     """Whether the characters are a label's value, or the name in its key: alphanumeric, with "-", "_" and "." allowed inside."""
     cdef Py_ssize_t index
     for index in range(size):
@@ -95,53 +95,53 @@ cdef bint is_value(const unsigned char* at, Py_ssize_t size) noexcept:
     return size <= LABEL_MAX
 
 
-cdef bint is_key(const unsigned char* at, Py_ssize_t size) noexcept:
+cdef bint is_qualified_name(const unsigned char* at, Py_ssize_t size) noexcept:
     """Whether the characters are a qualified name: an optional subdomain and slash, and a name."""
     cdef Py_ssize_t slash = 0
     while slash < size and at[slash] != c"/":
         slash += 1
     if slash == size:
-        return size > 0 and is_value(at, size)
-    return slash + 1 < size and is_subdomain(at, slash) and is_value(at + slash + 1, size - slash - 1)
+        return size > 0 and is_label_value(at, size)
+    return slash + 1 < size and is_subdomain(at, slash) and is_label_value(at + slash + 1, size - slash - 1)
 
 
-cdef inline bint is_ascii(object text) noexcept:
+cdef inline bint is_one_byte_str(object text) noexcept:
     return isinstance(text, str) and PyUnicode_KIND(text) == 1
 
 
 cpdef bint is_label(text) except -1:
     """Whether a value is a DNS label: lower-case letters and digits, with dashes allowed inside."""
-    if not is_ascii(text) or PyUnicode_GET_LENGTH(text) > LABEL_MAX or "." in <str> text:
+    if not is_one_byte_str(text) or PyUnicode_GET_LENGTH(text) > LABEL_MAX or "." in <str> text:
         return False
     return is_subdomain(PyUnicode_1BYTE_DATA(text), PyUnicode_GET_LENGTH(text))
 
 
-cdef bint are_plain_labels(object labels) except -1:
+cdef bint are_valid_labels(object labels) except -1:
     cdef PyObject* key
     cdef PyObject* value
     cdef Py_ssize_t position = 0
     if not isinstance(labels, dict):
         return False
     while PyDict_Next(labels, &position, &key, &value):
-        if not is_ascii(<object> key) or not is_ascii(<object> value):
+        if not is_one_byte_str(<object> key) or not is_one_byte_str(<object> value):
             return False
-        if not is_key(PyUnicode_1BYTE_DATA(<object> key), PyUnicode_GET_LENGTH(<object> key)):
+        if not is_qualified_name(PyUnicode_1BYTE_DATA(<object> key), PyUnicode_GET_LENGTH(<object> key)):
             return False
-        if not is_value(PyUnicode_1BYTE_DATA(<object> value), PyUnicode_GET_LENGTH(<object> value)):
+        if not is_label_value(PyUnicode_1BYTE_DATA(<object> value), PyUnicode_GET_LENGTH(<object> value)):
             return False
     return True
 
 
-cdef bint are_plain_annotations(object annotations) except -1:
+cdef bint are_valid_annotations(object annotations) except -1:
     cdef PyObject* key
     cdef PyObject* value
     cdef Py_ssize_t position = 0, size = 0
     if not isinstance(annotations, dict):
         return False
     while PyDict_Next(annotations, &position, &key, &value):
-        if not is_ascii(<object> key) or not isinstance(<object> value, str):
+        if not is_one_byte_str(<object> key) or not isinstance(<object> value, str):
             return False
-        if not is_key(PyUnicode_1BYTE_DATA(<object> key), PyUnicode_GET_LENGTH(<object> key)):
+        if not is_qualified_name(PyUnicode_1BYTE_DATA(<object> key), PyUnicode_GET_LENGTH(<object> key)):
             return False
         size += PyUnicode_GET_LENGTH(<object> key) + PyUnicode_GET_LENGTH(<object> value)
     return size <= ANNOTATIONS_MAX
@@ -160,31 +160,36 @@ cdef bint is_one_owner(object references) except -1:
     )
 
 
-cdef bint are_plain_finalizers(object finalizers) except -1:
+cdef bint are_valid_finalizers(object finalizers) except -1:
     """Whether all finalizers are qualified names with a domain, which excludes the built-in ones."""
     if not isinstance(finalizers, list):
         return False
     for each in <list> finalizers:
-        if not is_ascii(each) or "/" not in <str> each or not is_key(PyUnicode_1BYTE_DATA(each), PyUnicode_GET_LENGTH(each)):
+        if not is_one_byte_str(each) or "/" not in <str> each:
+            return False
+        if not is_qualified_name(PyUnicode_1BYTE_DATA(each), PyUnicode_GET_LENGTH(each)):
             return False
     return True
 
 
-cdef bint is_prefix(object text) except -1:
-    """Whether a generateName is valid for a subdomain. It may end in a dash."""
-    cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) if is_ascii(text) else 0
+cdef bint is_name_prefix(object text) except -1:
+    """Whether a generateName is a valid prefix of a DNS subdomain. It may end in a dash."""
+    cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) if is_one_byte_str(text) else 0
     if size > 1 and PyUnicode_1BYTE_DATA(text)[size - 1] == c"-":
         return is_subdomain(PyUnicode_1BYTE_DATA(text), size - 1, True)
     return is_subdomain(PyUnicode_1BYTE_DATA(text), size)
 
 
 def is_plain_metadata(metadata not None, bint namespaced):
-    """Whether metadata is certainly valid, for a kind whose names are subdomains. False also with several owners."""
+    """Whether metadata is certainly valid, for a kind whose names are DNS subdomains.
+
+    Valid but uncommon metadata, such as that with several owner references, also gives False.
+    """
     cdef object name = value_in(metadata, "name"), namespace = value_in(metadata, "namespace")
     cdef object prefix = value_in(metadata, "generateName"), finalizers = value_in(metadata, "finalizers")
     cdef object labels = value_in(metadata, "labels"), annotations = value_in(metadata, "annotations")
     cdef object owners = value_in(metadata, "ownerReferences")
-    if not is_ascii(name) or not is_subdomain(PyUnicode_1BYTE_DATA(name), PyUnicode_GET_LENGTH(name)):
+    if not is_one_byte_str(name) or not is_subdomain(PyUnicode_1BYTE_DATA(name), PyUnicode_GET_LENGTH(name)):
         return False
     if namespaced:
         if not is_label(namespace):
@@ -192,6 +197,7 @@ def is_plain_metadata(metadata not None, bint namespaced):
     elif namespace:
         return False
     return (
-        (not labels or are_plain_labels(labels)) and (not annotations or are_plain_annotations(annotations))
-        and (not owners or is_one_owner(owners)) and (not prefix or is_prefix(prefix)) and (not finalizers or are_plain_finalizers(finalizers))
+        (not labels or are_valid_labels(labels)) and (not annotations or are_valid_annotations(annotations))
+        and (not owners or is_one_owner(owners)) and (not prefix or is_name_prefix(prefix))
+        and (not finalizers or are_valid_finalizers(finalizers))
     )

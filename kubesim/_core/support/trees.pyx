@@ -1,7 +1,7 @@
-"""Copy JSON-shaped values at the public boundary: interned on the way in, unshared on the way out.
+"""Copies the JSON values that cross kubesim's public Python API, so that a caller's dicts are never shared with the cluster.
 
-Every object that a caller passes or receives goes through one of these walks. The reference implementation is in
-``tests/api/test_plain.py``.
+``TreeInterner`` copies what a caller passes in, and interns it: equal dicts and lists become one read-only object. ``copy`` makes the
+independent deep copy that a caller gets back. The reference implementation is in ``tests/api/test_plain.py``.
 """
 
 cimport cython
@@ -56,12 +56,13 @@ cdef inline uint64_t mix(uint64_t state, uint64_t value) noexcept:
     return state ^ (state >> 29)
 
 
-cdef inline bint same(object one, object other) except -1:
+cdef inline bint is_same(object one, object other) except -1:
     """Compare two interned values: containers by identity, scalars by type and value (``True`` is not ``1``)."""
     return one is other or (type(one) is type(other) and type(one) is not dict and type(one) is not list and one == other)
 
 
-cdef bint same_members(object one, object other) except -1:
+cdef bint has_same_members(object one, object other) except -1:
+    """Whether two dicts or two lists have the same interned members in the same order."""
     cdef Py_ssize_t position = 0
     cdef PyObject* key
     cdef PyObject* item
@@ -69,21 +70,22 @@ cdef bint same_members(object one, object other) except -1:
         return False
     if type(one) is list:
         for position in range(len(one)):
-            if not same((<list> one)[position], (<list> other)[position]):
+            if not is_same((<list> one)[position], (<list> other)[position]):
                 return False
         return True
     for name, value in (<dict> one).items():
         PyDict_Next(other, &position, &key, &item)
-        if name is not <object> key or not same(value, <object> item):
+        if name is not <object> key or not is_same(value, <object> item):
             return False
     return True
 
 
 cdef class TreeInterner:
-    """Copy values so that equal dicts and lists, with their keys in equal order, are one object.
+    """A callable that copies JSON values so that equal dicts and lists, with their keys in equal order, are one read-only object.
 
-    ``convert`` turns a value of any other type into a JSON type or raises ``NotJson``. At most ``size_max`` containers are kept; the
-    oldest go first. The results are read-only.
+    ``convert`` turns a value of any other type into a JSON type, or raises ``NotJson``. At most ``size_max`` containers are cached, and the
+    oldest are evicted first. A value that is nested deeper than ``depth_max``, or has more than ``count_max`` members in all, raises
+    ``NotJson``.
     """
 
     cdef object convert
@@ -100,76 +102,76 @@ cdef class TreeInterner:
     def __call__(self, value):
         cdef uint64_t digest = 0
         cdef Py_ssize_t count = 0
-        return self.walk(value, 0, &digest, &count)
+        return self.intern_value(value, 0, &digest, &count)
 
-    cdef object walk(self, object value, Py_ssize_t depth, uint64_t* digest, Py_ssize_t* count):
+    cdef object intern_value(self, object value, Py_ssize_t depth, uint64_t* digest, Py_ssize_t* count):
         """Return the interned value and mix its content into ``digest``."""
         cdef int overflow = 0
         cdef double number
         count[0] += 1
         if type(value) is str:
-            value = self.text(value)
+            value = self.replace_surrogates(value)
         elif type(value) is int:
             digest[0] = mix(mix(digest[0], 1), <uint64_t> PyLong_AsLongLongAndOverflow(value, &overflow))
             if not overflow:
                 return value
-            return self.walk(self.convert(value), depth, digest, count)
+            return self.intern_value(self.convert(value), depth, digest, count)
         elif type(value) is float:
             number = value
             if not isfinite(number):
                 raise NotJson(f"the value is {value}; expected a finite number")
             if number == floor(number) and fabs(number) <= EXACT_MAX:  # Go's clients send 2.0 as 2
-                return self.walk(int(value), depth, digest, count)
+                return self.intern_value(int(value), depth, digest, count)
         elif value is not None and value is not True and value is not False:
             if depth > self.depth_max:
                 raise NotJson(f"the value is nested too deeply or contains itself; expected at most {self.depth_max} levels")
             if count[0] > self.count_max:
                 raise NotJson(f"the object has too many values; expected at most {self.count_max}")
             if type(value) is dict or type(value) is list:
-                return self.container(value, depth, digest, count)
-            return self.walk(self.convert(value), depth, digest, count)
+                return self.intern_container(value, depth, digest, count)
+            return self.intern_value(self.convert(value), depth, digest, count)
         digest[0] = mix(digest[0], <uint64_t> hash(value))
         return value
 
-    cdef object text(self, object value):
+    cdef object replace_surrogates(self, object value):
         if PyUnicode_IS_ASCII(value):
             return value
         return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")  # Go reads a lone surrogate as U+FFFD
 
-    cdef object key(self, object name):
+    cdef object intern_key(self, object name):
         if type(name) is not str:
             name = self(name)
             if type(name) is not str and type(name) is not int:
                 raise NotJson(f"a key is {name!r}; expected a string")
             name = str(name)
-        name = self.text(name)
+        name = self.replace_surrogates(name)
         return name if PyUnicode_CHECK_INTERNED(name) else intern(name)
 
-    cdef object container(self, object value, Py_ssize_t depth, uint64_t* digest, Py_ssize_t* count):
+    cdef object intern_container(self, object value, Py_ssize_t depth, uint64_t* digest, Py_ssize_t* count):
         cdef bint is_dict = type(value) is dict
-        cdef uint64_t own = mix(0x243F6A8885A308D3ULL, is_dict)
+        cdef uint64_t container_digest = mix(0x243F6A8885A308D3ULL, is_dict)
         cdef object result = {} if is_dict else []
         cdef object name = None
         try:
             if is_dict:
                 for name, item in (<dict> value).items():
-                    name = self.key(name)
-                    own = mix(own, <uint64_t> hash(name))
-                    (<dict> result)[name] = self.walk(item, depth + 1, &own, count)
+                    name = self.intern_key(name)
+                    container_digest = mix(container_digest, <uint64_t> hash(name))
+                    (<dict> result)[name] = self.intern_value(item, depth + 1, &container_digest, count)
             else:
                 for item in <list> value:
-                    (<list> result).append(self.walk(item, depth + 1, &own, count))
+                    (<list> result).append(self.intern_value(item, depth + 1, &container_digest, count))
         except NotJson as error:
             error.path = (f".{name}" if is_dict else f"[{len(result)}]") + error.path
             raise
-        own = mix(own, len(result) + 1)
-        digest[0] = mix(digest[0], own)
-        cdef object slot = own
-        known = self.table.get(slot)
-        if known is not None and same_members(known, result):
-            return known
+        container_digest = mix(container_digest, len(result) + 1)
+        digest[0] = mix(digest[0], container_digest)
+        cdef object table_key = container_digest
+        cached = self.table.get(table_key)
+        if cached is not None and has_same_members(cached, result):
+            return cached
         if len(self.table) >= self.size_max:
             make_room(self.table, self.size_max)
-        PyObject_GC_UnTrack(<void*> result)  # a read-only tree is in no cycle, and would only trigger full collections
-        self.table[slot] = result
+        PyObject_GC_UnTrack(<void*> result)  # a read-only tree cannot be in a cycle, so tracking it only slows collections
+        self.table[table_key] = result
         return result

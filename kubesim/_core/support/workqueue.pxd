@@ -1,14 +1,14 @@
-# A controller's work queue.
+# A controller's work queue, as in client-go.
 
 cdef class WorkQueue:
-    cdef object kernel
-    cdef object on_ready        # called when the queue turns from empty to filled
-    cdef readonly object keys   # a deque, oldest first
-    cdef set dirty
-    cdef set processing
-    cdef dict waiting           # key -> (ready_ns, the handle of its timer)
+    cdef object kernel          # the simulation's clock and timers
+    cdef object on_ready        # called when a key is added to an empty queue
+    cdef readonly object keys   # the queued keys: a deque, oldest first
+    cdef set dirty              # keys that need processing
+    cdef set processing         # keys between get() and done()
+    cdef dict delays            # key -> (the time at which it is added, the handle of its timer)
     cdef dict failures          # key -> consecutive failures
 
     cpdef add(self, key)
-    cpdef add_after(self, key, delay_ns, bint is_standing=*)
+    cpdef add_after(self, key, delay_ns, bint is_background=*)
     cdef int push(self, key) except -1

@@ -15,8 +15,10 @@ RETRY_NS_MAX = 1_000_000_000_000
 cdef class WorkQueue:
     """A deduplicating queue of keys with delays and rate limiting. Every operation is O(1), and a delay O(log n).
 
-    Invariants (``check()``): every queued key is dirty; no queued key is being processed; a dirty key that is not queued is
-    being processed.
+    ``kernel`` provides the virtual clock and timers. ``on_ready()`` is called when a key is added to an empty queue.
+
+    A key is *dirty* from ``add`` until ``get``. ``check`` verifies the invariants: every queued key is dirty, no queued key is being
+    processed, and a dirty key that is not queued is being processed.
     """
 
     def __init__(self, kernel not None, on_ready=None):
@@ -25,7 +27,7 @@ cdef class WorkQueue:
         self.keys = deque()
         self.dirty = set()
         self.processing = set()
-        self.waiting = {}
+        self.delays = {}
         self.failures = {}
 
     def __len__(self):
@@ -34,7 +36,7 @@ cdef class WorkQueue:
     @property
     def waiting_count(self):
         """The number of delayed keys."""
-        return len(self.waiting)
+        return len(self.delays)
 
     @property
     def processing_count(self):
@@ -62,28 +64,31 @@ cdef class WorkQueue:
         if key in self.dirty:
             self.push(key)
 
-    cpdef add_after(self, key, delay_ns, bint is_standing=False):
-        """Add a key after a delay; of several delays the one that ends first counts. ``is_standing`` makes it a background timer."""
-        cdef tuple waiting
+    cpdef add_after(self, key, delay_ns, bint is_background=False):
+        """Add a key after a delay. If the key already has a pending delay, the one that ends first applies.
+
+        With ``is_background``, the timer does not keep the simulation from counting as idle.
+        """
+        cdef tuple pending
         if delay_ns <= 0:
             self.add(key)
             return
         ready_ns = self.kernel.now_ns + delay_ns
-        waiting = self.waiting.get(key)
-        if waiting is not None:
-            if waiting[0] <= ready_ns:
+        pending = self.delays.get(key)  # (ready_ns, timer handle)
+        if pending is not None:
+            if pending[0] <= ready_ns:
                 return
-            self.kernel.cancel(waiting[1])
-        handle = self.kernel.at(ready_ns, self.ripe, key, priority=PRIORITY_STANDING if is_standing else 0)
-        self.waiting[key] = (ready_ns, handle)
+            self.kernel.cancel(pending[1])
+        handle = self.kernel.at(ready_ns, self.on_delay_elapsed, key, priority=PRIORITY_STANDING if is_background else 0)
+        self.delays[key] = (ready_ns, handle)
 
-    def set_after(self, key, delay_ns, bint is_standing=False):
+    def set_after(self, key, delay_ns, bint is_background=False):
         """Replace the key's pending delay by this one; None only cancels it."""
-        cdef tuple waiting = self.waiting.pop(key, None) if self.waiting else None
-        if waiting is not None:
-            self.kernel.cancel(waiting[1])
+        cdef tuple pending = self.delays.pop(key, None) if self.delays else None
+        if pending is not None:
+            self.kernel.cancel(pending[1])
         if delay_ns is not None:
-            self.add_after(key, delay_ns, is_standing)
+            self.add_after(key, delay_ns, is_background)
 
     def add_rate_limited(self, key):
         """Add a key after its back-off: 5 ms, doubled by each call until ``forget``, at most 1000 s."""
@@ -102,9 +107,9 @@ cdef class WorkQueue:
 
     def close(self):
         """Cancel all delays."""
-        for _, handle in self.waiting.values():
+        for _, handle in self.delays.values():
             self.kernel.cancel(handle)
-        self.waiting.clear()
+        self.delays.clear()
 
     def check(self):
         """Verify the invariants; O(n). Raises AssertionError with the state."""
@@ -114,9 +119,9 @@ cdef class WorkQueue:
         assert not queued & self.processing, f"queued while processed: {sorted(queued & self.processing)}"
         assert self.dirty - queued <= self.processing, f"dirty and lost: {sorted(self.dirty - queued - self.processing)}"
 
-    def ripe(self, key):
+    def on_delay_elapsed(self, key):
         """Add a key whose delay is over."""
-        del self.waiting[key]
+        del self.delays[key]
         self.add(key)
 
     cdef int push(self, key) except -1:
