@@ -52,9 +52,11 @@ if TYPE_CHECKING:
     from kubesim.workload.manifests import ManifestError as ManifestError
     from kubesim.workload.traces.reading import read_trace as read_trace
 
+# These import hooks keep the module paths and names of earlier releases working.
 sys.meta_path[:0] = [MovedModules(), MovedNames()]
 
-_HOMES = {
+# The module that defines each public name, for ``__getattr__``.
+_MODULE_BY_NAME = {
     "ApiError": "kubesim.api.errors",
     "Cluster": "kubesim.cluster.cluster",
     "ClusterConfig": "kubesim.cluster.config",
@@ -131,9 +133,9 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     """Import a public name at its first use."""
-    if name not in _HOMES:
+    if name not in _MODULE_BY_NAME:
         raise AttributeError(f"module 'kubesim' has no attribute {name!r}")
-    value = getattr(import_module(_HOMES[name]), name)
+    value = getattr(import_module(_MODULE_BY_NAME[name]), name)
     globals()[name] = value
     return value
 

@@ -1,4 +1,8 @@
-"""Refuse a generator or coroutine where a plain function is called: its body would never run."""
+"""Checks that a user's callback is a plain function, and not a generator function or an async function.
+
+Calling one of those only creates a generator or a coroutine, so the body of the callback would silently never run. In both checks, ``what``
+names the callback in the error message.
+"""
 
 import inspect
 from typing import TypeVar
@@ -18,7 +22,10 @@ def check_plain(what: str, function: object) -> None:
 
 
 def plain_result(what: str, result: Result) -> Result:
-    """Return what a function returned. Raises ValueError for a coroutine or generator, as from ``lambda cluster: handler(cluster)``."""
+    """Return ``result``, the return value of a callback. Raises ValueError if it is a coroutine or a generator.
+
+    This catches wrappers that ``check_plain`` cannot detect, such as ``lambda cluster: async_handler(cluster)``.
+    """
     if inspect.iscoroutine(result):
         result.close()
     elif not (inspect.isgenerator(result) or inspect.isasyncgen(result)):

@@ -7,22 +7,22 @@ from importlib import import_module
 from typing import Any
 
 CHUNK_BYTES = 1 << 20
-CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma", b"\x28\xb5\x2f\xfd": "zstd"}  # the module that reads each
+CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma", b"\x28\xb5\x2f\xfd": "zstd"}  # magic bytes -> codec
 MAGIC = tuple(CODECS)
 SUFFIXES = (".gz", ".bz2", ".xz", ".zst")
 
 
 class Unreadable(ValueError):
-    """Compressed data is truncated or damaged, with the codec's error as the cause; or the codec is not installed."""
+    """Compressed data cannot be read: it is truncated or damaged, or the module for its codec is not installed."""
 
 
 def without_suffix(name: str) -> str:
-    """The name of a file without the suffix of a codec."""
+    """Return a file name without its compression suffix, such as ".gz"."""
     return name.rpartition(".")[0] if name.lower().endswith(SUFFIXES) else name
 
 
 def chunks(file: Any) -> Iterator[bytes]:
-    """Yield the content of a binary file, decompressed if it is compressed. The caller bounds the size. Raises Unreadable."""
+    """Yield the content of a binary file in chunks, decompressed if necessary. The caller must limit the total size. Raises Unreadable."""
     file = file if hasattr(file, "peek") else io.BufferedReader(file)
     head = file.peek(max(map(len, MAGIC)))
     codec = next((codec for magic, codec in CODECS.items() if head.startswith(magic)), None)
@@ -30,7 +30,8 @@ def chunks(file: Any) -> Iterator[bytes]:
         yield from iter(lambda: file.read(CHUNK_BYTES), b"")
         return
     reader, errors = _open(codec, file)
-    read = getattr(reader, "read1", reader.read)  # gives what it has before it fails, so that a message can name the line
+    # read1 returns the intact data before it raises, so that an error message can name the line at which the damage begins.
+    read = getattr(reader, "read1", reader.read)
     try:
         yield from iter(lambda: read(CHUNK_BYTES), b"")
     except errors as error:
@@ -38,7 +39,10 @@ def chunks(file: Any) -> Iterator[bytes]:
 
 
 def _open(codec: str, file: Any) -> tuple[Any, tuple[type[Exception], ...]]:
-    """A reader, and what it raises for bad data. The modules are imported late, because Python can be built without them."""
+    """Return a decompressing reader, and the exception types that it raises for bad data.
+
+    The codec's module is imported only here, because Python can be built without it.
+    """
     try:
         module = import_module("pyarrow" if codec == "zstd" else codec)
     except ImportError:

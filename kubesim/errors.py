@@ -8,9 +8,10 @@ class Error(Exception):
 
 
 class PicklableError(Error):
-    """An error with a constructor of its own that survives ``pickle`` and ``copy``, so that it can return from a worker process.
+    """The base of errors that have a custom constructor and must survive ``pickle`` and ``copy``, as when they leave a worker process.
 
-    By default Python calls the constructor again with ``args``, which holds only the formatted message.
+    By default Python would call the constructor again with ``args``, which holds only the formatted message. This class restores the
+    attributes without calling the constructor.
     """
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -18,11 +19,12 @@ class PicklableError(Error):
 
 
 def _blank(cls: type[Exception]) -> Exception:
+    """Create an exception without calling its constructor."""
     return cls.__new__(cls)
 
 
 class PluginError(Error, ValueError):
-    """A user's scheduler plugin, policy or queue order returned something that has no meaning. The message names it."""
+    """A user's scheduler plugin, policy or queue order returned an invalid value. The message names the culprit."""
 
 
 class ForkError(Error, RuntimeError):

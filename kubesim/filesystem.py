@@ -1,4 +1,8 @@
-"""The system calls that write files, behind an interface that tests replace with a failing disk; and the one atomic writer."""
+"""Durable and atomic file writes.
+
+The system calls are methods of ``FileSystem``, so that tests can substitute a subclass that simulates a failing disk. A *handle* is a file
+descriptor.
+"""
 
 import contextlib
 import fcntl
@@ -17,14 +21,14 @@ def sync(handle: int) -> None:
 
 
 class FileSystem:
-    """Blocking calls; all raise OSError."""
+    """Blocking file operations. All of them may raise OSError."""
 
     def create(self, path: Path) -> int:
-        """Create a file, or empty it; its handle."""
+        """Create or truncate a file, and return its descriptor. A new file gets mode 600."""
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
 
     def write(self, handle: int, data: memoryview, offset: int) -> int:
-        """Write at an offset; how many bytes it took."""
+        """Write at an offset, and return the number of bytes written."""
         return os.pwrite(handle, data, offset)
 
     def sync(self, handle: int) -> None:
@@ -32,7 +36,7 @@ class FileSystem:
         sync(handle)
 
     def cut(self, handle: int, size: int) -> None:
-        """Make a file shorter."""
+        """Truncate a file to ``size`` bytes."""
         os.ftruncate(handle, size)
 
     def close(self, handle: int) -> None:
@@ -56,7 +60,7 @@ class FileSystem:
             os.close(handle)
 
     def write_all(self, handle: int, data: bytes, offset: int = 0) -> None:
-        """Write all of it."""
+        """Write all of ``data`` at ``offset``, continuing after partial writes."""
         view = memoryview(data)
         while view:
             count = self.write(handle, view, offset)
@@ -64,7 +68,10 @@ class FileSystem:
 
     @contextlib.contextmanager
     def replacing(self, path: Path, part: Path) -> Iterator[int]:
-        """Yield the handle of the file ``part``, which takes the place of ``path`` once it is complete and synced."""
+        """Create the temporary file ``part`` and yield its descriptor. When the block ends, sync the file and rename it to ``path``.
+
+        If the block raises, ``part`` is deleted and ``path`` is unchanged.
+        """
         handle = self.create(part)
         try:
             yield handle
@@ -75,11 +82,12 @@ class FileSystem:
             self.delete(part)
 
     def write_whole(self, path: Path, data: bytes) -> None:
-        """Write a file of mode 600 so that after a crash it is there whole or not at all."""
-        part = Path(f"{path}.{os.getpid()}.part")  # a child of a killed member may still write the same file
+        """Atomically and durably replace ``path`` by a file of mode 600. A crash leaves either the old or the new content."""
+        # The name includes the process ID, because a child process of a killed etcd member may still be writing the same file.
+        part = Path(f"{path}.{os.getpid()}.part")
         with self.replacing(path, part) as handle:
             self.write_all(handle, data)
         self.sync_dir(path.parent)
 
 
-Door = FileSystem  # its name in 0.1.0
+Door = FileSystem  # the name of this class in release 0.1.0

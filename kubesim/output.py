@@ -1,4 +1,7 @@
-"""Write output so that a failure keeps what was there before, and the same command can be run again."""
+"""Writes output files and folders through a temporary *staging* directory.
+
+If a command fails while it writes, the previous output is intact and the same command can be run again.
+"""
 
 import os
 import shutil
@@ -16,22 +19,23 @@ STAGING_PREFIX, STAGING_SUFFIX = ".kubesim-", ".tmp"
 
 @contextmanager
 def replacing(path: str | Path, *, is_private: bool = False) -> Iterator[IO[bytes]]:
-    """Yield a file that takes the place of ``path`` once it is complete and synced.
+    """Yield a binary file that atomically replaces ``path`` once it is complete and synced. Raises OSError.
 
-    A private file is readable only by its owner; another keeps the mode of the file that it replaces. A symbolic link stays one, and
-    a pipe or a device is written directly. Raises OSError.
+    With ``is_private``, only its owner can read the file. Otherwise it keeps the mode of the file that it replaces. If ``path`` is a
+    symbolic link, the link's target is replaced. A pipe or a device is written directly.
     """
-    place = Path(path)
-    if place.exists() and not place.is_file():
-        with place.open("wb") as special:
-            yield special
+    target = Path(path)
+    if target.exists() and not target.is_file():
+        with target.open("wb") as special_file:
+            yield special_file
         return
-    place = place.resolve()
-    with _staging(place.parent) as staging:
-        part = staging / place.name
-        part.touch(0o600 if is_private else 0o666)
-        mode = stat.S_IMODE((place if place.exists() and not is_private else part).stat().st_mode)  # a new file follows the umask
-        with FileSystem().replacing(place, part) as handle, open(handle, "wb", closefd=False) as file:
+    target = target.resolve()
+    with _staging_directory(target.parent) as staging:
+        staged = staging / target.name
+        staged.touch(0o600 if is_private else 0o666)
+        mode_source = target if target.exists() and not is_private else staged  # a new file follows the umask
+        mode = stat.S_IMODE(mode_source.stat().st_mode)
+        with FileSystem().replacing(target, staged) as handle, open(handle, "wb", closefd=False) as file:
             os.fchmod(handle, mode)
             yield file
 
@@ -44,9 +48,12 @@ def write_file(path: str | Path, content: bytes) -> None:
 
 @contextmanager
 def filling(folder: Path, last: str) -> Iterator[Path]:
-    """Yield a place for files that move into ``folder`` when all are complete. The file ``last``, which marks that, moves last."""
+    """Yield a staging directory whose files are moved into ``folder`` when the block ends without an error.
+
+    The file named ``last`` is moved last, so its presence shows that the folder is complete.
+    """
     folder.mkdir(parents=True, exist_ok=True)
-    with _staging(folder) as staging:
+    with _staging_directory(folder) as staging:
         yield staging
         for path in sorted(staging.iterdir(), key=lambda path: path.name == last):
             path.replace(folder / path.name)
@@ -58,7 +65,7 @@ def is_staging(path: Path) -> bool:
 
 
 @contextmanager
-def _staging(parent: Path) -> Iterator[Path]:
+def _staging_directory(parent: Path) -> Iterator[Path]:
     staging = mkdtemp(STAGING_SUFFIX, STAGING_PREFIX, parent)
     try:
         yield Path(staging)

@@ -1,8 +1,8 @@
-"""The API client interface of a component. A component reaches the rest of the cluster only through its ``Link``.
+"""The interface of the API client through which a component, such as a controller or a kubelet, reaches the rest of the cluster.
 
-A link carries requests and watch events between one component and an apiserver. ``DirectLink`` responds synchronously and delivers watch
-events after a fixed latency. ``NetworkLink`` goes over the simulated network, where messages can be delayed, lost and retried. A component
-must work with either.
+kubesim calls such a client a *link*. It carries requests and watch events between one component and an apiserver. ``DirectLink`` responds
+synchronously and delivers watch events after a fixed latency. ``NetworkLink`` goes over the simulated network, where messages can be
+delayed, lost and retried. A component must work with either.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,24 +28,24 @@ class Subscriber(Protocol):
 
 
 class Standing(Protocol):
-    """A Lease that counts as renewed periodically, without a request for each renewal."""
+    """The handle of a Lease that counts as renewed periodically, although no request is sent for each renewal."""
 
     def cancel(self) -> None:
         """Stop renewing. The Lease keeps the time of the last renewal that was due."""
 
 
 class Link(Protocol):
-    """A component's API client. ``user`` is the component's name in the audit hooks and the trace."""
+    """A component's API client. ``user`` is the name under which its requests are recorded, for example by audit hooks."""
 
     user: str
 
     @property
     def event_sink(self) -> EventSink | None:
-        """Takes new Events in bulk. If it is None, recorders send a create request for each."""
+        """A fast path that takes new Events without a create request for each. If it is None, recorders send the requests."""
 
     @property
     def now_ns(self) -> int:
-        """The component's clock."""
+        """The component's current time, in nanoseconds."""
 
     def send(self, request: Request, done: Done | None = None) -> None:
         """Send a request. ``done`` gets the object or the ApiError, either before this returns or later."""

@@ -22,12 +22,16 @@ from kubesim.client.contract import Link
 from kubesim.kernel.time import format_micro_time
 from kubesim.types import Object
 
+# The fields that vary between the Events of one recorder, in the order in which the compiled correlator supplies their values.
 FIELDS = ("involvedObject", "reason", "message", "firstTimestamp", "lastTimestamp", "type")
 SERIES_FIELDS = ("involvedObject", "reason", "message", "type", "eventTime", "action")
 
 
 class EventRecorder(Correlator):
-    """Records core/v1 Events for one component (on one host), as ``user`` (the link's by default). Every call is O(1)."""
+    """Records core/v1 Events for one component, which may run on a ``host``. Every call is O(1).
+
+    ``link`` is the component's API client. Requests are sent as ``user``, which defaults to the client's user.
+    """
 
     __slots__ = ("_patches", "component")
 
@@ -49,23 +53,23 @@ class EventRecorder(Correlator):
 
     def repeated(self, event: Object) -> None:
         """Patch an Event that has recurred. Patches of one Event are sent one at a time, because concurrent ones would conflict."""
-        later = self._patches.get(event["metadata"]["name"])
-        if later is None:
+        queued_versions = self._patches.get(event["metadata"]["name"])
+        if queued_versions is None:
             self._patch(event, [])
         else:
-            later.append(event)
+            queued_versions.append(event)
 
-    def _patch(self, event: Object, later: list[Object]) -> None:
-        """Patch an Event, or create it again if it has expired. Then send the next of ``later``."""
+    def _patch(self, event: Object, queued_versions: list[Object]) -> None:
+        """Patch an Event, or create it again if it has expired. Then send the next of ``queued_versions``."""
         metadata = event["metadata"]
-        self._patches[metadata["name"]] = later
+        self._patches[metadata["name"]] = queued_versions
         body = {"count": event["count"], "lastTimestamp": event["lastTimestamp"], "message": event["message"]}
 
         def done(outcome: Object | ApiError) -> None:
             if isinstance(outcome, ApiError) and outcome.reason == "NotFound":
                 self.create(event)
-            if later:
-                self._patch(later.pop(0), later)
+            if queued_versions:
+                self._patch(queued_versions.pop(0), queued_versions)
             else:
                 del self._patches[metadata["name"]]
 

@@ -5,8 +5,8 @@ Two upstream mechanisms are combined:
 - Written revisions (KEP-5647): the cache of a resource must have reached the revision of the key's last write to it.
 - Expected deletions: a deleted object must be absent from the cache, be terminating, or have another uid.
 
-Expected deletions time out after five minutes, as upstream. Written revisions time out too if ``patient`` is false, which is the behaviour
-before v1.36.
+Expected deletions time out after five minutes, as upstream. Written revisions time out too if ``patient`` is false,
+which is the behaviour before v1.36.
 
 Upstream: pkg/controller/controller_utils.go (ControllerExpectations, UIDTrackingControllerExpectations), KEP-5647.
 """
@@ -17,10 +17,10 @@ from kubesim.client.informer import Informer
 from kubesim.kernel.time import MINUTE
 
 EXPECTATIONS_TIMEOUT_NS = 5 * MINUTE
-SWEEP_SIZE_MIN = 64
+SWEEP_SIZE_MIN = 64  # met expectations are first swept when this many keys have some
 
 
-class _Expected:
+class _KeyExpectations:
     """The unmet expectations of one key."""
 
     __slots__ = ("deletions", "revisions", "since_ns")
@@ -28,7 +28,7 @@ class _Expected:
     def __init__(self) -> None:
         self.revisions: dict[str, int] = {}  # resource -> the cache must show at least this revision
         self.deletions: dict[tuple[str, str], str] = {}  # (resource, object key) -> the uid that must be terminating or absent
-        self.since_ns = 0
+        self.since_ns = 0  # when an expectation was last added; the timeout counts from then
 
 
 class Expectations:
@@ -37,13 +37,13 @@ class Expectations:
     ``written`` and ``deleted`` are O(1); ``waits_for`` is O(resources and deletions of the key).
     """
 
-    __slots__ = ("_expected", "_informer_of", "_patient", "_sweep_size")
+    __slots__ = ("_expected", "_informer_of", "_next_sweep_size", "_revisions_never_expire")
 
     def __init__(self, informer_of: Callable[[str], Informer | None], patient: bool = True) -> None:
         self._informer_of = informer_of
-        self._patient = patient  # written revisions never time out
-        self._expected: dict[str, _Expected] = {}
-        self._sweep_size = SWEEP_SIZE_MIN
+        self._revisions_never_expire = patient
+        self._expected: dict[str, _KeyExpectations] = {}
+        self._next_sweep_size = SWEEP_SIZE_MIN
 
     def __len__(self) -> int:
         return len(self._expected)
@@ -53,22 +53,22 @@ class Expectations:
         informer = self._informer_of(resource)
         if informer is None or informer.revision >= revision:
             return
-        expected = self._refreshed(key, now_ns)
+        expected = self._touch_entry(key, now_ns)
         if revision > expected.revisions.get(resource, 0):
             expected.revisions[resource] = revision
 
     def deleted(self, key: str, resource: str, object_key: str, uid: str, now_ns: int) -> None:
         """Expect the cache to show the object as absent, terminating, or replaced by one with another uid."""
         if self._informer_of(resource) is not None:
-            self._refreshed(key, now_ns).deletions[resource, object_key] = uid
+            self._touch_entry(key, now_ns).deletions[resource, object_key] = uid
 
     def waits_for(self, key: str, now_ns: int) -> str | None:
-        """The resource whose cache must catch up before the key may be reconciled, or None. Met expectations are dropped."""
+        """Return the resource whose cache must catch up before the key is reconciled, or None. Met expectations are dropped."""
         expected = self._expected.get(key)
         if expected is None:
             return None
         is_recent = now_ns - expected.since_ns <= EXPECTATIONS_TIMEOUT_NS
-        if is_recent or self._patient:
+        if is_recent or self._revisions_never_expire:
             for resource, revision in expected.revisions.items():
                 if self._revision_of(resource) < revision:
                     return resource
@@ -83,12 +83,13 @@ class Expectations:
         """Drop the expectations of a key whose object was deleted."""
         self._expected.pop(key, None)
 
-    def _refreshed(self, key: str, now_ns: int) -> _Expected:
+    def _touch_entry(self, key: str, now_ns: int) -> _KeyExpectations:
+        """Return the expectations of a key, creating them if necessary, and restart their timeout."""
         expected = self._expected.get(key)
         if expected is None:
-            if len(self._expected) >= self._sweep_size:
+            if len(self._expected) >= self._next_sweep_size:
                 self._sweep(now_ns)
-            expected = self._expected[key] = _Expected()
+            expected = self._expected[key] = _KeyExpectations()
         expected.since_ns = now_ns
         return expected
 
@@ -96,7 +97,7 @@ class Expectations:
         """Drop fulfilled expectations, because a key may never be reconciled again. Amortised O(1) for each new key."""
         for key in list(self._expected):
             self.waits_for(key, now_ns)
-        self._sweep_size = max(SWEEP_SIZE_MIN, 2 * len(self._expected))
+        self._next_sweep_size = max(SWEEP_SIZE_MIN, 2 * len(self._expected))
 
     def _revision_of(self, resource: str) -> int:
         informer = self._informer_of(resource)

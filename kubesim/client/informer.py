@@ -4,8 +4,9 @@ The cached objects are shared with the store and must not be modified. A handler
 ``(old, None)`` for a delete. ``old`` is always the object that this cache held, and a relist is delivered as the differences between the
 two states. So a handler can keep exact running totals by subtracting ``old`` and adding ``new``.
 
-A handler, mapper or index function can declare with ``looks_at`` which fields it reads, and is then skipped for other changes. That test is
-cheap, because a new version of an object shares its unchanged parts with the old one and they are compared by identity.
+A handler, an index function or a *mapper* (a function that maps a change to work queue keys) can declare with ``looks_at`` which fields it
+reads. It is then skipped for other changes. That test is cheap, because a new version of an object shares its unchanged fields with the
+old version, so they are compared by identity. *Keyed* handlers also get the object's key, and run before the other handlers.
 
 There is no resync period: the upstream controllers that kubesim models set none.
 
@@ -30,15 +31,20 @@ IndexFunction = Callable[[Object], Iterable[str]]
 SetUp = Callable[["Informer"], object]
 Function = TypeVar("Function", bound=Callable[..., Any])
 
-CHANGED, ADDED, GONE, FIRST_PART = 1, 2, 4, 8  # the bits of ``Informer.changed``; see ``_core/support/delivery.pyx``
+# The bits of ``Informer.changed``, the mask that describes the change being delivered. They must match ``_core/support/delivery.pyx``.
+CHANGED = 1  # the object was updated
+ADDED = 2
+GONE = 4  # the object was deleted
+FIRST_PART = 8  # each field that is declared with ``looks_at`` gets one bit, starting with this one
 EVERY_CHANGE = CHANGED | ADDED | GONE
-FIRST_SIGNAL = FIRST_PART << PARTS_MAX  # keyed handlers set the bits from here on, to trigger other handlers; see ``told_by``
+# Keyed handlers may set this bit and higher ones to trigger other handlers; see ``told_by``.
+FIRST_SIGNAL = FIRST_PART << PARTS_MAX
 EMPTY: Mapping[str, Object] = {}
-# The fields that any informer of a resource looks at. They are shared so that two versions of an object are compared only once.
-_parts: dict[str, Parts] = defaultdict(Parts)
+# By resource, the fields that any of its handlers read. Informers share them, so that two versions of an object are compared only once.
+_tracked_fields_by_resource: dict[str, Parts] = defaultdict(Parts)
 
 
-def looks_at(*parts: str) -> Callable[[Function], Function]:
+def looks_at(*paths: str) -> Callable[[Function], Function]:
     """Declare that a function reads only these fields of an object, such as "spec" or "metadata.labels", besides its name and namespace.
 
     It is then called for each add and delete, but for an update only if one of the fields is no longer the identical Python object.
@@ -47,41 +53,44 @@ def looks_at(*parts: str) -> Callable[[Function], Function]:
     "status.conditions.Ready=True" that only whether the condition has this status matters.
     """
 
-    def declared(function: Function) -> Function:
-        function.looks_at = parts  # type: ignore[attr-defined]
+    def decorate(function: Function) -> Function:
+        function.looks_at = paths  # type: ignore[attr-defined]
         return function
 
-    return declared
+    return decorate
 
 
 def only_for(field: str) -> Callable[[Function], Function]:
     """Declare that a function ignores objects whose ``spec`` lacks this field. For an index, no update may add or remove the field."""
 
-    def declared(function: Function) -> Function:
+    def decorate(function: Function) -> Function:
         function.only_for = field  # type: ignore[attr-defined]
         return function
 
-    return declared
+    return decorate
 
 
 def only_while_any(resource: str) -> Callable[[Function], Function]:
     """Declare that a mapper returns no keys while ``resource`` has no objects, so that it can be skipped then."""
 
-    def declared(function: Function) -> Function:
+    def decorate(function: Function) -> Function:
         function.only_while_any = resource  # type: ignore[attr-defined]
         return function
 
-    return declared
+    return decorate
 
 
 def told_by(signal: int) -> Callable[[Function], Function]:
-    """Declare that a handler is called only for changes for which a keyed handler has set this bit of ``Informer.changed``."""
+    """Declare that a handler is called only for changes whose mask, ``Informer.changed``, has a bit of ``signal``.
 
-    def declared(function: Function) -> Function:
+    ``signal`` is a bit such as ``GONE``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets. This overrides ``looks_at``.
+    """
+
+    def decorate(function: Function) -> Function:
         function.told_by = signal  # type: ignore[attr-defined]
         return function
 
-    return declared
+    return decorate
 
 
 class _Index:
@@ -109,21 +118,22 @@ class _Index:
 
 
 class Informer(Cache):
-    """A cache of one resource, optionally restricted by namespace and selectors. In tests ``link`` may be None; call ``on_list`` and
-    ``on_events`` directly then.
+    """A cache of one resource, optionally restricted by namespace and selectors.
+
+    ``link`` is the component's API client. Tests may pass None, and call ``on_list`` and ``on_events`` directly.
 
     Attributes:
         objects: The objects by key, in the order in which they were first seen.
         revision: The revision that the cache has reached.
         synced: Whether the first list has arrived.
-        changed: During a handler call, bits that give the type of the change and the fields that it affects.
+        changed: During a handler call, a bit mask that gives the type of the change and the fields that it affects.
     """
 
     def __init__(
         self, link: Link | None, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
-        # Each field that is looked at has one bit, the same in all informers of the resource.
-        super().__init__(Parts() if link is None else _parts[resource])
+        # Each field that a handler reads has one bit, which is the same in all informers of the resource.
+        super().__init__(Parts() if link is None else _tracked_fields_by_resource[resource])
         self.resource = resource
         self.synced = False
         self._link = link
@@ -147,9 +157,9 @@ class Informer(Cache):
 
         Adding the same function under the same name again does nothing. Raises ValueError for another function.
         """
-        known = self._indexes.get(name)
-        if known is not None:
-            if known.values_of is not values_of:
+        existing = self._indexes.get(name)
+        if existing is not None:
+            if existing.values_of is not values_of:
                 raise ValueError(f"informer of {self.resource}: index {name!r} exists with another function")
             return
         index = self._indexes[name] = _Index(values_of)
@@ -167,10 +177,10 @@ class Informer(Cache):
     def on_list(self, items: Sequence[Object], revision: int) -> None:
         """Replace the cached objects. Handlers get the differences: first the deletes, then the adds and updates in list order."""
         self.revision = revision
-        fresh = {key_of(obj): obj for obj in items}
-        for key in [key for key in self.objects if key not in fresh]:
+        new_objects = {key_of(obj): obj for obj in items}
+        for key in [key for key in self.objects if key not in new_objects]:
             self._apply(key, None)
-        for key, obj in fresh.items():
+        for key, obj in new_objects.items():
             old = self.objects.get(key)
             if old is None or old["metadata"].get("resourceVersion") != obj["metadata"].get("resourceVersion"):
                 self._replace(key, old, obj)
@@ -183,12 +193,13 @@ class Informer(Cache):
         """Apply the changes in order; after each one the handlers run, in the order they were added."""
         batch = events if isinstance(events, list) else list(events)
         index, count = 0, len(batch)
+        # The compiled ``deliver`` applies events until it meets one that needs ``on_event``, and returns the index of that event.
         while (index := self.deliver(batch, index)) < count:
             self.on_event(batch[index])
             index += 1
 
     def on_event(self, event: WatchEvent) -> None:
-        """Apply any one event. This is the general path for the events that the compiled ``deliver`` does not handle."""
+        """Apply one event of any kind. This is the general path for the events that the compiled ``deliver`` does not handle."""
         self.revision = event.revision
         if event.type == "BOOKMARK":
             return
@@ -207,6 +218,7 @@ class Informer(Cache):
         self._apply(key, new)
 
     def _apply(self, key: str, new: Object | None) -> None:
+        """Store ``new`` under ``key``, or remove the key if ``new`` is None, and call the handlers."""
         old = self.objects.pop(key, None) if new is None else self.objects.get(key)
         if new is not None:
             self.objects[key] = new
@@ -215,10 +227,11 @@ class Informer(Cache):
 
 
 class InformerFactory:
-    """The shared informers of one component, one for each resource and selection.
+    """The shared informers of one component: one for each combination of resource, namespace and selectors.
 
-    After ``start()``, a new informer starts at once. Most resources of a cluster stay empty, so an informer that was only requested through
-    ``when_needed`` is created at the resource's first object. That needs a ``DirectLink``; with other links it is created at the start.
+    After ``start()``, a new informer starts at once. Most resources of a cluster stay empty, so an informer that was requested only through
+    ``when_needed`` is *deferred*: it is created when the resource gets its first object. That needs the in-process API client,
+    ``DirectLink``. With any other client, all informers are created by ``start()``.
     """
 
     def __init__(self, link: Link) -> None:
@@ -226,10 +239,10 @@ class InformerFactory:
         self.can_defer = isinstance(link, DirectLink)
         self._informers: dict[tuple[str, str, str, str], Informer] = {}
         self._unfiltered: dict[str, Informer] = {}  # the informers without namespace or selector, by resource
-        self._set_ups: defaultdict[str, list[SetUp]] = defaultdict(list)  # for informers that do not exist yet
-        self._deferred: set[str] = set()  # resources whose watch the link has deferred; never iterated
+        self._set_ups: defaultdict[str, list[SetUp]] = defaultdict(list)  # by resource: callbacks that wait for its informer
+        self._deferred: set[str] = set()  # resources whose watch is deferred; only tested for membership, so its order is irrelevant
         self._started = False
-        self._when_synced: list[Callable[[], object]] = []
+        self._sync_callbacks: list[Callable[[], object]] = []
 
     def informer(self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "") -> Informer:
         """The shared informer of a resource (``plural`` or ``plural.group``) and selection."""
@@ -264,6 +277,7 @@ class InformerFactory:
                 self._defer([resource])
 
     def _defer(self, resources: list[str]) -> None:
+        """Defer the informers of those ``resources`` that are empty, if the client supports it, and create the others."""
         deferred = cast(DirectLink, self.link).defer(resources, self.informer) if self.can_defer else ()
         self._deferred.update(deferred)
         for resource in filterfalse(self._deferred.__contains__, resources):
@@ -271,8 +285,9 @@ class InformerFactory:
 
     def start(self) -> None:
         """Start all informers, in the order in which they were requested."""
-        while waiting := list(filterfalse(self._deferred.__contains__, self._set_ups)):
-            self._defer(waiting)
+        # Creating an informer runs its set-up callbacks, which may request further resources. So repeat until none is left.
+        while pending_resources := list(filterfalse(self._deferred.__contains__, self._set_ups)):
+            self._defer(pending_resources)
         self._started = True
         for informer in list(self._informers.values()):
             informer.start()
@@ -287,10 +302,10 @@ class InformerFactory:
         if self.synced:
             function()
         else:
-            self._when_synced.append(function)
+            self._sync_callbacks.append(function)
 
     def _on_synced(self) -> None:
-        if self._when_synced and self.synced:
-            waiting, self._when_synced = self._when_synced, []
-            for function in waiting:
+        if self._sync_callbacks and self.synced:
+            callbacks, self._sync_callbacks = self._sync_callbacks, []
+            for function in callbacks:
                 function()

@@ -4,6 +4,8 @@ The leader renews the Lease every ``retry_ns``, and steps down when it has not s
 ``retry_ns``, and acquires it once it has seen it unchanged for ``duration_ns`` on its own clock. As upstream, a paused process can
 therefore briefly act as a second leader; only resourceVersion conflicts guard against its writes.
 
+One attempt to renew or acquire the Lease is called a *round*. While a cluster is idle, its rounds can be skipped to save simulation time.
+
 Upstream: client-go/tools/leaderelection and its resourcelock/leaselock.go. Retries have no jitter here, so a failover takes exactly the
 configured time.
 """
@@ -24,7 +26,7 @@ NAMESPACE = "kube-system"
 
 
 class Sender(Protocol):
-    """What an elector needs of an API client."""
+    """The part of an API client that a ``LeaderElector`` uses."""
 
     def ask(self, request: Request, done: Callable[[Any], object]) -> None:
         """Send a request without retries. ``done`` gets an error if no response arrives in time."""
@@ -67,25 +69,25 @@ class LeaderElector:
         self._link = link
         self._on_started = on_started
         self._on_stopped = on_stopped
-        self._known: Object | None = None  # the Lease as last seen
+        self._observed_lease: Object | None = None  # the Lease as last seen
         self._seen_ns = 0  # when it was last seen to change
-        self._retry = Timer(kernel)
-        self._deadline = Timer(kernel)  # until it steps down
-        self._round = 0  # responses to earlier rounds are ignored
+        self._retry_timer = Timer(kernel)
+        self._deadline_timer = Timer(kernel)  # fires at the renew deadline, when the leader steps down
+        self._round = 0  # the number of the current round; responses to earlier rounds are ignored
         self._round_began_ns = 0
-        self._has_succeeded = False  # in this round it has renewed the Lease, or seen that its holder does
+        self._has_succeeded = False  # the current round has renewed the Lease, or found it renewed by its holder
 
     def start(self) -> None:
         """Become a candidate."""
         self.is_running = True
-        self._try()
+        self._run_round()
 
     def stop(self) -> None:
         """Stop without releasing the Lease, as a crashed process does."""
         self.is_running = self.is_leader = False
         self._round += 1
-        self._retry.cancel()
-        self._deadline.cancel()
+        self._retry_timer.cancel()
+        self._deadline_timer.cancel()
 
     @property
     def is_overdue(self) -> bool:
@@ -97,52 +99,55 @@ class LeaderElector:
     @property
     def holder(self) -> str:
         """The identity of the holder as last seen; empty if unknown."""
-        return str(((self._known or {}).get("spec") or {}).get("holderIdentity", ""))
+        return str(((self._observed_lease or {}).get("spec") or {}).get("holderIdentity", ""))
 
     @property
     def known_revision(self) -> int:
-        """The resourceVersion of the Lease as last seen; 0 if it was not."""
-        return 0 if self._known is None else int(self._known["metadata"]["resourceVersion"])
+        """The resourceVersion of the Lease as last seen, or 0 if it has not been seen yet."""
+        return 0 if self._observed_lease is None else int(self._observed_lease["metadata"]["resourceVersion"])
 
     def has_succeeded_since(self, time_ns: int) -> bool:
-        """Whether its last round began after this time, and has renewed the Lease or found it renewed."""
+        """Whether the latest round began after ``time_ns``, and has renewed the Lease or found it renewed."""
         return self._has_succeeded and self._round_began_ns > time_ns
 
     def suspend_timers(self) -> None:
         """Skip rounds until ``resume_timers``. The caller ensures that they would succeed."""
-        self._retry.suspend()
-        self._deadline.suspend()
+        self._retry_timer.suspend()
+        self._deadline_timer.suspend()
 
     def resume_timers(self) -> int:
-        """Go on as if the skipped rounds had succeeded. Return the time that they cover."""
-        skipped_ns = len(self._retry.resume(self.settings.retry_ns)) * self.settings.retry_ns
-        self._deadline.resume_later(skipped_ns)
+        """Continue as if the skipped rounds had succeeded. Return the duration that they cover, in nanoseconds."""
+        skipped_ns = len(self._retry_timer.resume(self.settings.retry_ns)) * self.settings.retry_ns
+        self._deadline_timer.resume_later(skipped_ns)
         self._round_began_ns += skipped_ns
         self._seen_ns += skipped_ns
-        if self._known is not None:
-            self._known = _renewed_later(self._known, skipped_ns)
+        if self._observed_lease is not None:
+            self._observed_lease = _shift_renew_time(self._observed_lease, skipped_ns)
         return skipped_ns
 
     def with_skipped_renewals(self, lease: Object) -> Object:
-        """Return a stored Lease with the time of this holder's last renewal, if it is the one that the holder wrote last."""
-        known = self._known
-        if known is None or any(known["metadata"][name] != lease["metadata"].get(name) for name in ("uid", "resourceVersion")):
+        """Return the stored ``lease`` with the ``renewTime`` that the skipped renewals would have written.
+
+        The Lease is returned unchanged unless it is the version that this elector saw last.
+        """
+        observed = self._observed_lease
+        if observed is None or any(observed["metadata"][name] != lease["metadata"].get(name) for name in ("uid", "resourceVersion")):
             return lease
-        skipped_ns = len(self._retry.missed(self.settings.retry_ns)) * self.settings.retry_ns
-        return {**lease, "spec": _renewed_later(known, skipped_ns)["spec"]}
+        skipped_ns = len(self._retry_timer.missed(self.settings.retry_ns)) * self.settings.retry_ns
+        return {**lease, "spec": _shift_renew_time(observed, skipped_ns)["spec"]}
 
     # -- a round
 
-    def _try(self) -> None:
+    def _run_round(self) -> None:
         """Run one round of renewing or acquiring the Lease, and schedule the next after ``retry_ns``."""
         self._round += 1
         self._round_began_ns = self.kernel.now_ns
         self._has_succeeded = False
-        # Rounds are background timers, except during a failover: convergence has to wait for that.
+        # A round normally uses a background timer, so that the cluster counts as idle. During a failover it must not count as idle.
         priority = PRIORITY_NORMAL if self.is_overdue else PRIORITY_STANDING
-        self._retry.start(self.settings.retry_ns, self._try, priority=priority)
-        if self.is_leader and self._known is not None:
-            self._update(self._known, self._round)
+        self._retry_timer.start(self.settings.retry_ns, self._run_round, priority=priority)
+        if self.is_leader and self._observed_lease is not None:
+            self._update(self._observed_lease, self._round)
         else:
             self._read(self._round)
 
@@ -152,51 +157,54 @@ class LeaderElector:
             self.is_leader = False
             self._on_stopped()
 
-    def _read(self, number: int) -> None:
-        self._link.ask(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._on_read(number, outcome))
+    def _read(self, round_number: int) -> None:
+        self._link.ask(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._on_read(round_number, outcome))
 
-    def _on_read(self, number: int, outcome: Any) -> None:
-        if number != self._round:
+    def _on_read(self, round_number: int, outcome: Any) -> None:
+        if round_number != self._round:
             return
         if isinstance(outcome, ApiError):
             if outcome.code == 404:
-                self._write("create", self._lease({"name": self.name, "namespace": NAMESPACE}, None), number)
+                self._write("create", self._build_lease({"name": self.name, "namespace": NAMESPACE}, None), round_number)
             return
-        if self._known is None or self._known["spec"] != outcome["spec"]:
+        if self._observed_lease is None or self._observed_lease["spec"] != outcome["spec"]:
             self._seen_ns = self.kernel.now_ns
-        self._known = outcome
+        self._observed_lease = outcome
         holder = (outcome.get("spec") or {}).get("holderIdentity")
         if holder and holder != self.identity and self._seen_ns + self.settings.duration_ns > self.kernel.now_ns:
+            # Another candidate holds the Lease, and it has not expired. The round succeeds if it has just seen a renewal.
             self._has_succeeded = self._seen_ns == self.kernel.now_ns
             return
-        self._update(outcome, number)
+        self._update(outcome, round_number)
 
-    def _update(self, lease: Object, number: int) -> None:
-        self._write("update", self._lease(lease["metadata"], lease.get("spec") or {}), number)
+    def _update(self, lease: Object, round_number: int) -> None:
+        self._write("update", self._build_lease(lease["metadata"], lease.get("spec") or {}), round_number)
 
-    def _write(self, verb: str, lease: Object, number: int) -> None:
+    def _write(self, verb: str, lease: Object, round_number: int) -> None:
         request = Request(verb, LEASES, NAMESPACE, self.name, lease)
-        self._link.ask(request, lambda outcome: self._on_written(number, outcome))
+        self._link.ask(request, lambda outcome: self._on_written(round_number, outcome))
 
-    def _on_written(self, number: int, outcome: Any) -> None:
-        if number != self._round:
+    def _on_written(self, round_number: int, outcome: Any) -> None:
+        if round_number != self._round:
             return
         if isinstance(outcome, ApiError):
             if self.is_leader and outcome.reason == "Conflict":
-                self._read(number)  # the Lease has changed, perhaps by our own request whose response was lost
+                self._read(round_number)  # the Lease has changed, perhaps by our own request whose response was lost
             return
-        self._known, self._seen_ns = outcome, self.kernel.now_ns
+        self._observed_lease = outcome
+        self._seen_ns = self.kernel.now_ns
         self._has_succeeded = True
-        self._deadline.start(self.settings.renew_ns, self._step_down)
+        self._deadline_timer.start(self.settings.renew_ns, self._step_down)
         if not self.is_leader:
             self.is_leader = True
             self._on_started()
 
-    def _lease(self, metadata: Object, spec: Object | None) -> Object:
+    def _build_lease(self, metadata: Object, spec: Object | None) -> Object:
+        """Return the Lease as held and just renewed by this candidate. ``spec`` is the current one, or None if new."""
         now = format_micro_time(self.kernel.now_ns)
         old = spec or {}
-        is_mine = old.get("holderIdentity") == self.identity
-        transitions = old.get("leaseTransitions", 0) + (0 if is_mine or spec is None else 1)
+        is_holder = old.get("holderIdentity") == self.identity
+        transitions = old.get("leaseTransitions", 0) + (0 if is_holder or spec is None else 1)
         return {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
@@ -204,14 +212,14 @@ class LeaderElector:
             "spec": {
                 "holderIdentity": self.identity,
                 "leaseDurationSeconds": self.settings.duration_ns // SECOND,
-                "acquireTime": old.get("acquireTime", now) if is_mine else now,
+                "acquireTime": old.get("acquireTime", now) if is_holder else now,
                 "renewTime": now,
                 "leaseTransitions": transitions,
             },
         }
 
 
-def _renewed_later(lease: Object, delay_ns: int) -> Object:
+def _shift_renew_time(lease: Object, delay_ns: int) -> Object:
     if not delay_ns:
         return lease
     renew_time = format_micro_time(parse_time(lease["spec"]["renewTime"]) + delay_ns)

@@ -1,9 +1,9 @@
-"""The API client of a component in the apiserver's own process. Requests are synchronous, and watch events arrive after a fixed latency.
+"""``DirectLink``, the API client (or *link*) of a component that runs in the apiserver's own process.
 
-Watch events are batched. The first change schedules a delivery, and the changes written until then join it, so a batch costs one kernel
-event. A watch that fails with 410 Gone is listed again automatically.
+Requests are synchronous. Watch events arrive in batches, after a fixed latency: the first change schedules a delivery, and the changes
+written until then join it, so a batch costs one simulation event. A watch that fails with 410 Gone is listed again automatically.
 
-``StandingLease`` is a Lease whose renewals are computed when it is read, in place of being written periodically.
+``StandingLease`` saves the periodic writes of a Lease: its renewals are computed when it is read.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -30,7 +30,7 @@ class Watch(Protocol):
 
 
 class Sender(Protocol):
-    """What ``StandingLease`` needs of a link."""
+    """The part of an API client that ``StandingLease`` uses."""
 
     kernel: Kernel
 
@@ -39,7 +39,7 @@ class Sender(Protocol):
 
 
 class Server(Protocol):
-    """What the direct link needs of an apiserver (``apiserver.ApiServer``)."""
+    """The part of ``apiserver.ApiServer`` that ``DirectLink`` uses."""
 
     event_sink: EventSink | None
 
@@ -63,9 +63,9 @@ def _ignore(outcome: Any) -> None:
 
 
 class DirectLink(RequestSender):
-    """The API client of a component in the apiserver's process. ``user`` is its name in the audit hooks and the trace.
+    """The API client of a component in the apiserver's process. Its requests are recorded under the name ``user``.
 
-    ``event_sink`` is the server's, or None while the link is paused or cut.
+    ``event_sink`` is the apiserver's fast path for new Events. It is None while the client is paused or disconnected.
     """
 
     def __init__(self, kernel: Kernel, apiserver: Server, user: str, watch_latency_ns: int = MILLISECOND) -> None:
@@ -75,21 +75,25 @@ class DirectLink(RequestSender):
         self.kernel = kernel
         self.watch_latency_ns = watch_latency_ns
         self._apiserver = apiserver
-        self.is_cut = False
+        self.is_cut = False  # disconnected permanently
         self.event_sink = apiserver.event_sink
-        self._held: list[Callable[[], None]] = []  # the sends and deliveries that wait for ``resume``, in order
+        self._paused_calls: list[Callable[[], None]] = []  # the sends and deliveries that wait for ``resume``, in order
 
     @property
     def now_ns(self) -> int:
-        """The component's clock: the kernel's time."""
+        """The current virtual time, in nanoseconds."""
         return self.kernel.now_ns
 
     def halted(self, request: Request, done: Done | None) -> None:
         """Queue a request that was made while the link is paused. ``RequestSender.send`` calls this."""
-        self._hold(lambda: self.send(request, done))
+        self._run_after_resume(lambda: self.send(request, done))
 
     def unanswered(self, error: Exception, done: Done | None) -> None:
-        """Handle an exception of the apiserver: wait for a suspended request, and pass an ApiError to ``done``."""
+        """Handle an exception that the apiserver has raised for a request.
+
+        ``Suspended`` means that the response comes later, for example after a webhook. An ApiError is passed to ``done``. Any other
+        exception is raised again.
+        """
         if isinstance(error, Suspended):
             error.then(done or _ignore)
         elif not isinstance(error, ApiError):
@@ -98,43 +102,46 @@ class DirectLink(RequestSender):
             done(error.with_traceback(None))  # its frames refer to the error, which would make a reference cycle
 
     def cut(self) -> None:
-        """Disconnect for good, as when the component crashes: requests and watch events are dropped."""
+        """Disconnect permanently, as when the component crashes: requests and watch events are dropped."""
         self.is_cut = self.is_halted = True
         self.event_sink = None
-        self._held.clear()
+        self._paused_calls.clear()
 
     def pause(self) -> None:
-        """Hold back requests and watch events until ``resume``."""
+        """Queue requests and watch events until ``resume``."""
         self.is_halted = True
         self.event_sink = None
 
     def resume(self) -> None:
-        """Deliver what was held back, in order."""
+        """Send the requests and deliver the watch events that were queued during the pause, in order."""
         if not self.is_cut:
             self.is_halted = False
             self.event_sink = self._apiserver.event_sink
-            held, self._held = self._held, []
-            for function in held:
+            calls, self._paused_calls = self._paused_calls, []
+            for function in calls:
                 function()
 
-    def _hold(self, function: Callable[[], None]) -> None:
+    def _run_after_resume(self, function: Callable[[], None]) -> None:
         if not self.is_cut:
-            self._held.append(function)
+            self._paused_calls.append(function)
 
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
         """List, calling ``on_list`` before this returns, and then watch."""
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
-        _Subscription(self, resource, selection, subscriber).list()
+        _Subscription(self, resource, selection, subscriber).list_and_watch()
 
     def defer(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
-        """Defer subscribing to the resources that are empty, and return those. ``on_needed`` must call ``subscribe_deferred``."""
+        """Put off watching those ``resources`` that have no objects yet, and return them.
+
+        ``on_needed(resource)`` is called when one of them gets its first object, and must call ``subscribe_deferred``.
+        """
         return self._apiserver.defer_watches(resources, on_needed)
 
     def subscribe_deferred(self, resource: str, subscriber: Subscriber) -> None:
-        """Subscribe as if that had happened at the time of ``defer``."""
-        _Subscription(self, resource, {}, subscriber).resume()
+        """Start a deferred watch. The subscriber gets an empty list, and then the changes since ``defer``."""
+        _Subscription(self, resource, {}, subscriber).start_deferred()
 
     def stand(self, request: Request, period_ns: int) -> "StandingLease":
         """Write a Lease now, and let it count as renewed every ``period_ns`` until it is cancelled.
@@ -146,7 +153,7 @@ class DirectLink(RequestSender):
 
 
 class _Subscription:
-    """One list and watch; lists again when the watch breaks."""
+    """The list and watch of one subscriber. It lists again when the watch breaks."""
 
     __slots__ = ("_link", "_resource", "_selection", "_subscriber", "_watch")
 
@@ -157,32 +164,35 @@ class _Subscription:
         self._subscriber = subscriber
         self._watch: Watch
 
-    def list(self) -> None:
+    def list_and_watch(self) -> None:
         link = self._link
         on_ready = partial(link.kernel.after, link.watch_latency_ns, self._deliver)
         items, revision, self._watch = link._apiserver.watch_list(self._resource, on_ready=on_ready, **self._selection)
         self._subscriber.on_list(items, revision)
 
-    def resume(self) -> None:
+    def start_deferred(self) -> None:
         link = self._link
         self._subscriber.on_list((), 0)
         self._watch = link._apiserver.watch_deferred(self._resource, partial(link.kernel.after, link.watch_latency_ns, self._deliver))
 
     def _deliver(self) -> None:
         if self._link.is_halted:
-            self._link._hold(self._deliver)
+            self._link._run_after_resume(self._deliver)
             return
         try:
             events = self._watch.take()
         except ApiError:  # 410: the pending events were compacted
-            self.list()
+            self.list_and_watch()
             return
         if events:
             self._subscriber.on_events(events)
 
 
 class StandingLease:
-    """A Lease with an annotation that gives its renewal period, from which readers compute the current ``renewTime``."""
+    """A Lease that counts as renewed every ``period_ns``, without a request for each renewal.
+
+    The constructor writes the Lease with an annotation that gives the period. Readers compute the current ``renewTime`` from it.
+    """
 
     def __init__(self, link: Sender, request: Request, period_ns: int) -> None:
         if period_ns <= 0:
@@ -222,6 +232,7 @@ class StandingLease:
         self._link.send(update(self._request.resource, {**lease, "metadata": metadata, "spec": spec}))
 
     def _on_response(self, outcome: Object | ApiError) -> None:
+        """Fall back from a create to an update if the Lease exists, and from an update to a create if it does not."""
         if not isinstance(outcome, ApiError):
             return
         request, lease = self._request, self._request.obj
@@ -231,8 +242,8 @@ class StandingLease:
             metadata = {k: v for k, v in lease["metadata"].items() if k not in ("resourceVersion", "uid")}
             self._link.send(Request("create", request.resource, request.namespace, request.name, {**lease, "metadata": metadata}))
 
-    def _overwrite(self, known: Object | ApiError) -> None:
-        if not isinstance(known, ApiError):
+    def _overwrite(self, existing: Object | ApiError) -> None:
+        if not isinstance(existing, ApiError):
             lease = self._request.obj
-            metadata = {**known["metadata"], "annotations": lease["metadata"]["annotations"]}
-            self._link.send(update(self._request.resource, {**known, "metadata": metadata, "spec": lease["spec"]}))
+            metadata = {**existing["metadata"], "annotations": lease["metadata"]["annotations"]}
+            self._link.send(update(self._request.resource, {**existing, "metadata": metadata, "spec": lease["spec"]}))

@@ -1,22 +1,30 @@
-"""A component's API client over the simulated network. All its requests and watches share one connection to the host that ``resolve()``
-returns.
+"""``NetworkLink``, a component's API client over the simulated network.
 
-The connection behaves like HTTP/2. It multiplexes requests, ends when it is closed, refused or silent, and is reopened with back-off. A
-watch resumes from its last revision on whichever apiserver it then reaches, and lists again if that revision is compacted there.
+All its requests and watches share one connection, which behaves like HTTP/2. The connection ends when it is closed, refused or silent for
+too long, and is reopened with back-off. A watch resumes from its last revision on whichever apiserver it then reaches, and lists again if
+that revision is compacted there.
 
 A request on a broken connection may or may not have been executed. ``send`` retries until it gets a response, so callers must tolerate a
 409 caused by their own first attempt. ``ask`` does not retry a write: it fails with 503 if the write was certainly not executed, and with
 504 if that is unknown.
 
-Messages are tuples, each with a list of parts:
+A network message is a tuple that carries a list of *frames*. ``number`` identifies the request or watch that a frame belongs to.
 
-- To the server: ``("c", connection, ("open" | "more", parts))``. The parts are ``("request", number, Request)``, ``("watch", number,
-  resource, selection, revision)`` and ``("ping", count)``.
-- From the server: ``("s", connection, parts)``, ``("closed", connection)`` or ``("refused", connection)``. The parts are ``("answer",
-  number, outcome)``, ``("list", number, items, revision)``, ``("events", number, count, events, revision)``, ``("watch_failed", number,
-  error)`` and ``("pong", has_all, count)``.
+- To the server: ``("c", connection, ("open" | "more", frames))``, or ``("close", connection)``. The frames are:
 
-A ping and its pong carry the number of messages sent so far. A mismatch means that one was lost, which ends the connection.
+    ("request", number, Request)
+    ("watch", number, resource, selection, revision)
+    ("ping", message_count)
+
+- From the server: ``("s", connection, frames)``, ``("closed", connection)`` or ``("refused", connection)``. The frames are:
+
+    ("answer", number, outcome)
+    ("list", number, items, revision)
+    ("events", number, batch_number, events, revision)
+    ("watch_failed", number, error)
+    ("pong", has_received_all, message_count)
+
+A ping and its pong carry the number of messages sent so far. A mismatch means that a message was lost, which ends the connection.
 
 Upstream: client-go/rest, tools/cache/reflector.go, golang.org/x/net/http2 (ReadIdleTimeout, PingTimeout).
 """
@@ -38,8 +46,8 @@ from kubesim.kernel.timer import Timer
 from kubesim.kernel.wake import Wakeup
 
 Done = Callable[[Any], object]
-READS = ("get", "list")
-UNAVAILABLE = (429, 503, 504)
+READ_VERBS = ("get", "list")
+RETRIABLE_CODES = (429, 503, 504)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,38 +57,38 @@ class LinkSettings:
     backoff_ns_min: int = 50 * MILLISECOND
     backoff_ns_max: int = 1 * SECOND
     busy_ping_ns: int = 1 * SECOND  # the ping interval while a request is in flight
-    idle_ping_ns: int = 30 * SECOND
-    silence_ns_max: int = 10 * SECOND  # a pinged connection that stays silent for so long is lost
-    ask_ns_max: int = 5 * SECOND  # the timeout of ``ask``
+    idle_ping_ns: int = 30 * SECOND  # the ping interval otherwise
+    silence_ns_max: int = 10 * SECOND  # a pinged connection that stays silent for this long counts as lost
+    send_once_timeout_ns: int = 5 * SECOND  # the timeout of ``ask``
 
 
 @dataclass(slots=True)
-class _Call:
+class _PendingRequest:
     request: Request
     done: Done | None
-    is_once: bool
+    is_single_attempt: bool  # sent by ``ask``, so a write must not be retried
     connection: int = 0  # the connection on which it was sent; 0 if it was not sent yet
     attempt_count: int = 0
 
 
 class _Subscription:
-    """One watch. ``revision`` is the state that its subscriber has, or None before the first list."""
+    """One watch. ``revision`` is the revision that its subscriber has reached, or None before the first list."""
 
-    __slots__ = ("count", "resource", "revision", "selection", "subscriber")
+    __slots__ = ("batch_count", "resource", "revision", "selection", "subscriber")
 
     def __init__(self, resource: str, selection: dict[str, str], subscriber: Subscriber) -> None:
         self.resource = resource
         self.selection = selection
         self.subscriber = subscriber
         self.revision: int | None = None
-        self.count = 0  # the batches of events received since the watch was opened; a gap shows a lost message
+        self.batch_count = 0  # the batches of events received since the watch was opened; a gap shows a lost message
 
 
 class NetworkLink:
     """A component's API client. ``host`` is its network address, and the messages for that address must be passed to ``receive``.
 
-    Connections, requests and watches are numbered from ``number`` on. A restarted component starts above its predecessor's numbers, so that
-    late responses to the predecessor are ignored.
+    ``resolve()`` returns the host to connect to, such as a load balancer. Connections, requests and watches get consecutive numbers above
+    ``number``. A restarted component starts above its predecessor's numbers, so that late responses to the predecessor are ignored.
     """
 
     def __init__(
@@ -101,57 +109,57 @@ class NetworkLink:
         self.is_closed = False
         self._network = network
         self._resolve = resolve
-        self._connection = 0  # 0: none
-        self._number = number  # of the last connection, request or watch
-        self._calls: dict[int, _Call] = {}
+        self._connection = 0  # the number of the open connection; 0 if there is none
+        self._last_number = number  # the number of the newest connection, request or watch
+        self._requests: dict[int, _PendingRequest] = {}
         self._subscriptions: dict[int, _Subscription] = {}
-        self._parts: list[tuple[Any, ...]] = []
-        self._flush = Wakeup(kernel, self._send_parts)
+        self._outgoing_frames: list[tuple[Any, ...]] = []
+        self._flush = Wakeup(kernel, self._send_frames)
         self.event_sink = BatchingSink(kernel, self._send_events)
         self._failure_count = 0  # consecutive connections without any response, for the back-off
-        self._reopening = 0  # the handle of the next attempt
-        self._heard_ns = self._pinged_ns = 0
+        self._reconnect_handle = 0  # the timer of the next connection attempt; 0 if none is scheduled
+        self._last_received_ns = self._last_ping_ns = 0
         self._sent_count = self._received_count = 0  # messages on this connection
-        self._timer = Timer(kernel)  # until the next ping
+        self._ping_timer = Timer(kernel)
         self._ping_delay_ns = 0  # the delay with which that timer was started; 0 if it is not running
-        self._paused: list[tuple[str, tuple[Any, ...]]] | None = None
+        self._paused: list[tuple[str, tuple[Any, ...]]] | None = None  # while paused, the (source, message) pairs received; else None
 
     @property
     def now_ns(self) -> int:
-        """The component's clock: the kernel's time."""
+        """The current virtual time, in nanoseconds."""
         return self.kernel.now_ns
 
     @property
     def is_waiting(self) -> bool:
         """Whether a request, or the initial list of a watch, has no response yet. O(subscriptions)."""
-        return bool(self._calls) or any(each.revision is None for each in self._subscriptions.values())
+        return bool(self._requests) or any(each.revision is None for each in self._subscriptions.values())
 
     @property
     def watching(self) -> tuple[str, int] | None:
-        """The load balancer's key of the connection that carries its watches; None if it has no watch."""
+        """The load balancer's key for this client's connection, (host, number), or None if the client has no watch."""
         return (self.host, self._connection) if self._subscriptions else None
 
-    # -- skipping idle pings
+    # -- skipping pings while the cluster is idle, to save simulation time
 
     @property
     def connection(self) -> tuple[str, int] | None:
-        """The load balancer's key of its connection; None if it has none."""
+        """The load balancer's key for this client's connection, (host, number), or None if it is not connected."""
         return (self.host, self._connection) if self._connection else None
 
     @property
     def message_counts(self) -> tuple[int, int]:
-        """How many messages it has sent and received on its connection."""
+        """The numbers of messages sent and received on the current connection."""
         return self._sent_count, self._received_count
 
     @property
     def is_idle(self) -> bool:
-        """Whether it has nothing to send and awaits nothing."""
-        awaits_pong = self._connection and self._pinged_ns > self._heard_ns
-        return not (self.is_waiting or self._parts or self._reopening or awaits_pong) and self._paused is None
+        """Whether the client has nothing to send, awaits no response, and is neither reconnecting nor paused."""
+        awaits_pong = self._connection and self._last_ping_ns > self._last_received_ns
+        return not (self.is_waiting or self._outgoing_frames or self._reconnect_handle or awaits_pong) and self._paused is None
 
     @property
     def pings_soon(self) -> bool:
-        """Whether it still uses the short ping interval, after a request."""
+        """Whether the next ping is scheduled with the short interval, as it is after a request."""
         return self._ping_delay_ns == self.settings.busy_ping_ns
 
     def watches(self, resource: str, namespace: str) -> bool:
@@ -160,51 +168,56 @@ class NetworkLink:
 
     def suspend_timers(self) -> None:
         """Skip pings until ``resume_timers``. The caller ensures that they would succeed."""
-        self._timer.suspend()
+        self._ping_timer.suspend()
 
     def resume_timers(self, skipped_ns: int | None = None) -> None:
-        """Go on as if the skipped pings had succeeded. ``skipped_ns`` is the time covered by skipped periodic requests, if it has any."""
+        """Continue as if the skipped pings had succeeded.
+
+        If the component has also skipped periodic requests, such as Lease renewals, ``skipped_ns`` is the duration that they cover.
+        """
         if skipped_ns is None:
             period_ns = self.settings.idle_ping_ns + self.settings.busy_ping_ns
-            skipped_ns = len(self._timer.missed(period_ns)) * period_ns
-        self._timer.resume_later(skipped_ns)
-        self._heard_ns += skipped_ns
-        self._pinged_ns += skipped_ns
+            skipped_ns = len(self._ping_timer.missed(period_ns)) * period_ns
+        self._ping_timer.resume_later(skipped_ns)
+        self._last_received_ns += skipped_ns
+        self._last_ping_ns += skipped_ns
 
     # -- the Link interface
 
     def send(self, request: Request, done: Done | None = None) -> None:
         """Send a request, and retry it until there is a response. ``done`` gets the object or the ApiError."""
-        self._call(_Call(request, done, False))
+        self._start_request(_PendingRequest(request, done, False))
 
     def ask(self, request: Request, done: Callable[[Any], object]) -> None:
-        """Send a request without retrying a write. ``done`` gets the object or the ApiError, which is 504 if no response arrives in time.
-        """
-        number = self._call(_Call(request, done, True))
-        error = ApiError(504, "Timeout", "the request was not answered in time")
-        self.kernel.after(self.settings.ask_ns_max, self._give_up, number, error, priority=PRIORITY_STANDING)
+        """Send a request, but never retry it if it is a write.
 
-    def _call(self, call: _Call) -> int:
-        if not call.request.user:
-            call.request.user = self.user
-        self._number += 1
+        ``done`` gets the object or the ApiError, which is 504 if no response arrives in time.
+        """
+        number = self._start_request(_PendingRequest(request, done, True))
+        error = ApiError(504, "Timeout", "the request was not answered in time")
+        self.kernel.after(self.settings.send_once_timeout_ns, self._fail_request, number, error, priority=PRIORITY_STANDING)
+
+    def _start_request(self, pending: _PendingRequest) -> int:
+        if not pending.request.user:
+            pending.request.user = self.user
+        self._last_number += 1
         self.sent_count += 1
-        self._calls[self._number] = call
-        self._queue_part(("request", self._number, call.request))
-        return self._number
+        self._requests[self._last_number] = pending
+        self._queue_frame(("request", self._last_number, pending.request))
+        return self._last_number
 
     def _send_events(self) -> None:
         """Queue one request for the batch of Events that are recorded between now and the next message."""
-        self._call(_Call(Request("createbatch", EVENTS, obj=self.event_sink.batch), None, False))
+        self._start_request(_PendingRequest(Request("createbatch", EVENTS, obj=self.event_sink.batch), None, False))
 
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
         """List and then watch. ``on_list`` is called when the list arrives."""
-        self._number += 1
+        self._last_number += 1
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
-        self._subscriptions[self._number] = _Subscription(resource, selection, subscriber)
-        self._queue_watch(self._number)
+        self._subscriptions[self._last_number] = _Subscription(resource, selection, subscriber)
+        self._queue_watch(self._last_number)
 
     def stand(self, request: Request, period_ns: int) -> StandingLease:
         """Write a lease that counts as renewed every ``period_ns`` until it is cancelled: see ``DirectLink.stand``."""
@@ -213,92 +226,93 @@ class NetworkLink:
     # -- crashes and pauses
 
     def close(self) -> None:
-        """Stop sending and receiving for good, as when the component crashes."""
+        """Stop sending and receiving permanently, as when the component crashes."""
         self._network.announce_fault()
         if self._connection:
             self._network.send(self.host, self._resolve(), ("close", self._connection))
         self.is_closed = True
         self._connection = 0
-        self._calls, self._subscriptions, self._parts = {}, {}, []
-        self._timer.cancel()
-        self.kernel.cancel(self._reopening)
+        self._requests, self._subscriptions, self._outgoing_frames = {}, {}, []
+        self._ping_timer.cancel()
+        self.kernel.cancel(self._reconnect_handle)
 
     def pause(self) -> None:
-        """Hold back incoming and outgoing messages until ``resume``."""
+        """Queue incoming and outgoing messages until ``resume``."""
         self._network.announce_fault()
         if self._paused is None:
             self._paused = []
 
     def resume(self) -> None:
-        """Deliver and send what was held back."""
-        held, self._paused = self._paused or [], None
-        for source, message in held:
+        """Handle the messages that arrived during the pause, and send the queued frames."""
+        messages, self._paused = self._paused or [], None
+        for source, message in messages:
             self.receive(source, message)
-        self._send_parts()
+        self._send_frames()
 
     # -- sending
 
     def _queue_watch(self, number: int) -> None:
         subscription = self._subscriptions[number]
-        subscription.count = 0
-        self._queue_part(("watch", number, subscription.resource, subscription.selection, subscription.revision))
+        subscription.batch_count = 0
+        self._queue_frame(("watch", number, subscription.resource, subscription.selection, subscription.revision))
 
-    def _queue_part(self, part: tuple[Any, ...]) -> None:
-        """Add a part to the next message. Parts that would arrive in the same instant travel together."""
-        self._parts.append(part)
+    def _queue_frame(self, frame: tuple[Any, ...]) -> None:
+        """Add a frame to the next message. Frames that would arrive at the same time are sent together."""
+        self._outgoing_frames.append(frame)
         flush = self._flush
         if not flush.is_set:
             flush.delay_ns = self._network.linger_ns(self.host, self._resolve())
             flush.set()
 
-    def _send_parts(self) -> None:
-        if self.is_closed or self._paused is not None or self._reopening or not self._parts:
+    def _send_frames(self) -> None:
+        if self.is_closed or self._paused is not None or self._reconnect_handle or not self._outgoing_frames:
             return
-        kind, parts = "more", []
+        kind, frames = "more", []
         if not self._connection:
             kind = "open"
             self.connection_count += 1
-            self._number += 1
-            self._connection = self._number
-            self._heard_ns = self._pinged_ns = self.kernel.now_ns
+            self._last_number += 1
+            self._connection = self._last_number
+            self._last_received_ns = self._last_ping_ns = self.kernel.now_ns
             self._sent_count = self._received_count = 0
         self._sent_count += 1
-        for part in self._parts:
-            if part[0] == "request":
-                call = self._calls.get(part[1])
-                if call is None:
+        for frame in self._outgoing_frames:
+            if frame[0] == "request":
+                pending = self._requests.get(frame[1])
+                if pending is None:
                     continue  # it has timed out meanwhile
-                call.connection = self._connection
-            parts.append(part)
-        self._parts = []
+                pending.connection = self._connection
+            frames.append(frame)
+        self._outgoing_frames = []
         self.event_sink.close()
-        self._network.send(self.host, self._resolve(), ("c", self._connection, (kind, parts)))
+        self._network.send(self.host, self._resolve(), ("c", self._connection, (kind, frames)))
         self._ensure_ping()
 
     def _ensure_ping(self) -> None:
-        """Have a ping scheduled: after the short interval while a request is in flight, and otherwise after the long one."""
-        delay_ns = self.settings.busy_ping_ns if self._calls else self.settings.idle_ping_ns
+        """Make sure that a ping is scheduled: after the short interval while a request is in flight, else after the long one."""
+        delay_ns = self.settings.busy_ping_ns if self._requests else self.settings.idle_ping_ns
         if not self._ping_delay_ns or delay_ns < self._ping_delay_ns:
             self._schedule_ping(delay_ns)
 
     def _schedule_ping(self, delay_ns: int) -> None:
-        # This is a background timer, because it outlives the response: otherwise two leader election candidates that take turns would keep
-        # a cluster from ever converging. ``is_waiting`` tells convergence about requests in flight.
+        # This is a background timer, which does not keep the cluster from counting as idle. It outlives the response, so otherwise the
+        # alternating requests of two leader election candidates would keep the cluster busy forever. Idle detection uses ``is_waiting`` to
+        # find requests in flight.
         self._ping_delay_ns = delay_ns
-        self._timer.start(delay_ns, self._ping)
+        self._ping_timer.start(delay_ns, self._ping)
 
     def _ping(self) -> None:
         self._ping_delay_ns = 0
         if self.is_closed or not self._connection:
             return
         now_ns = self.kernel.now_ns
-        if self._pinged_ns > self._heard_ns and now_ns - self._heard_ns >= self.settings.silence_ns_max:
+        if self._last_ping_ns > self._last_received_ns and now_ns - self._last_received_ns >= self.settings.silence_ns_max:
             self._on_connection_lost(was_refused=False)
             return
-        if now_ns - self._heard_ns >= self.settings.busy_ping_ns or now_ns - self._pinged_ns >= self.settings.idle_ping_ns:
-            self._pinged_ns = now_ns
-            self._queue_part(("ping", self._sent_count + 1))
-        if self._pinged_ns > self._heard_ns and not self._calls:  # a pong is outstanding
+        if now_ns - self._last_received_ns >= self.settings.busy_ping_ns or now_ns - self._last_ping_ns >= self.settings.idle_ping_ns:
+            self._last_ping_ns = now_ns
+            self._queue_frame(("ping", self._sent_count + 1))
+        if self._last_ping_ns > self._last_received_ns and not self._requests:  # a pong is outstanding
             self._schedule_ping(self.settings.busy_ping_ns)
         else:
             self._ensure_ping()
@@ -307,66 +321,71 @@ class NetworkLink:
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
         """Handle a message from the network."""
-        if self.is_closed or message[1] != self._connection:
+        kind, connection = message[0], message[1]
+        if self.is_closed or connection != self._connection:
             return
         if self._paused is not None:
             self._paused.append((source, message))
             return
-        self._heard_ns = self.kernel.now_ns
-        if message[0] in ("closed", "refused"):
-            self._on_connection_lost(was_refused=message[0] == "refused")
+        self._last_received_ns = self.kernel.now_ns
+        if kind in ("closed", "refused"):
+            self._on_connection_lost(was_refused=kind == "refused")
             return
         self._failure_count = 0
         self._received_count += 1
-        for part in message[2]:
-            if part[0] == "answer":
-                self._on_response(part[1], part[2])
-            elif part[0] == "pong":
-                if part[1:] != (True, self._received_count):
+        for frame in message[2]:
+            if frame[0] == "answer":
+                self._on_response(frame[1], frame[2])
+            elif frame[0] == "pong":
+                if frame[1:] != (True, self._received_count):  # a message was lost in one of the two directions
                     self._on_connection_lost(was_refused=False)
                     return
-            elif part[1] in self._subscriptions:
-                self._on_watch_part(part[0], part[1], part)
+            elif frame[1] in self._subscriptions:
+                self._on_watch_frame(frame[0], frame[1], frame)
 
     def _on_response(self, number: int, outcome: Any) -> None:
-        call = self._calls.get(number)
-        if call is None:
+        pending = self._requests.get(number)
+        if pending is None:
             return
-        if isinstance(outcome, ApiError) and _is_transient(outcome) and not call.is_once:
+        if isinstance(outcome, ApiError) and _is_transient(outcome) and not pending.is_single_attempt:
             self.retried_count += 1
-            call.attempt_count += 1
-            self.kernel.after(self.settings.backoff_ns_max // 4, self._repeat, number, call.attempt_count)
+            pending.attempt_count += 1
+            self.kernel.after(self.settings.backoff_ns_max // 4, self._retry_request, number, pending.attempt_count)
             return
-        del self._calls[number]
-        if call.done is not None:
-            call.done(outcome)
+        del self._requests[number]
+        if pending.done is not None:
+            pending.done(outcome)
 
-    def _repeat(self, number: int, attempt_count: int) -> None:
-        call = self._calls.get(number)
-        if call is not None and call.attempt_count == attempt_count:
-            self._queue_part(("request", number, call.request))
+    def _retry_request(self, number: int, attempt_count: int) -> None:
+        pending = self._requests.get(number)
+        if pending is not None and pending.attempt_count == attempt_count:
+            self._queue_frame(("request", number, pending.request))
 
-    def _give_up(self, number: int, error: ApiError) -> None:
-        call = self._calls.pop(number, None)
-        if call is not None and call.done is not None and not self.is_closed:
-            call.done(error)
+    def _fail_request(self, number: int, error: ApiError) -> None:
+        pending = self._requests.pop(number, None)
+        if pending is not None and pending.done is not None and not self.is_closed:
+            pending.done(error)
 
-    def _on_watch_part(self, kind: str, number: int, part: tuple[Any, ...]) -> None:
+    def _on_watch_frame(self, kind: str, number: int, frame: tuple[Any, ...]) -> None:
         subscription = self._subscriptions[number]
         if kind == "list":
-            subscription.revision, subscription.count = part[3], 0
-            subscription.subscriber.on_list(part[2], part[3])
+            _, _, items, revision = frame
+            subscription.revision = revision
+            subscription.batch_count = 0
+            subscription.subscriber.on_list(items, revision)
         elif kind == "events":
-            events: Sequence[WatchEvent] = part[3]
-            if part[2] != subscription.count + 1:
+            events: Sequence[WatchEvent]
+            _, _, batch_number, events, revision = frame
+            if batch_number != subscription.batch_count + 1:
                 self._queue_watch(number)  # a message was lost, so resume from the last revision
                 return
-            subscription.count += 1
-            subscription.revision = max(part[4], subscription.revision or 0)
+            subscription.batch_count += 1
+            subscription.revision = max(revision, subscription.revision or 0)
             if events:
                 subscription.subscriber.on_events(events)
-        else:  # watch_failed: its revision is compacted, or ahead of that apiserver
-            if part[2].code == 410:
+        else:  # watch_failed: the watch's revision is compacted, or ahead of that apiserver
+            error = frame[2]
+            if error.code == 410:
                 subscription.revision = None
             self.kernel.after(self.settings.backoff_ns_min, self._watch_again, number)
 
@@ -380,31 +399,31 @@ class NetworkLink:
         """Queue the open requests and watches for a new connection. If the old one ``was_refused``, none of its requests was executed."""
         connection, self._connection = self._connection, 0
         self._network.send(self.host, self._resolve(), ("close", connection))
-        self._timer.cancel()
+        self._ping_timer.cancel()
         self._ping_delay_ns = 0
-        self._parts = []
-        for number, call in list(self._calls.items()):
-            was_sent = call.connection == connection
-            if was_sent and call.is_once and call.request.verb not in READS:
+        self._outgoing_frames = []
+        for number, pending in list(self._requests.items()):
+            was_sent = pending.connection == connection
+            if was_sent and pending.is_single_attempt and pending.request.verb not in READ_VERBS:
                 code, reason = (503, "ServiceUnavailable") if was_refused else (504, "Timeout")
-                self._give_up(number, ApiError(code, reason, "the connection to the apiserver was lost"))
+                self._fail_request(number, ApiError(code, reason, "the connection to the apiserver was lost"))
             else:
                 self.retried_count += was_sent
-                call.attempt_count += 1
-                self._parts.append(("request", number, call.request))
+                pending.attempt_count += 1
+                self._outgoing_frames.append(("request", number, pending.request))
         for number in self._subscriptions:
             self._queue_watch(number)
         settings = self.settings
         delay_ns = min(settings.backoff_ns_min << min(self._failure_count, 10), settings.backoff_ns_max)
         self._failure_count += 1
-        priority = PRIORITY_NORMAL if self._calls else PRIORITY_STANDING
-        self._reopening = self.kernel.after(delay_ns, self._reopen, priority=priority)
+        priority = PRIORITY_NORMAL if self._requests else PRIORITY_STANDING
+        self._reconnect_handle = self.kernel.after(delay_ns, self._reopen, priority=priority)
 
     def _reopen(self) -> None:
-        self._reopening = 0
-        self._send_parts()
+        self._reconnect_handle = 0
+        self._send_frames()
 
 
 def _is_transient(error: ApiError) -> bool:
-    """Whether to send a request again. An eviction that a PodDisruptionBudget refuses is a 429 too, but for the caller to handle."""
-    return error.code in UNAVAILABLE and not any(each.get("reason") == "DisruptionBudget" for each in error.details.get("causes", ()))
+    """Whether a request should be retried. A 429 for an eviction that a PodDisruptionBudget refuses is left to the caller."""
+    return error.code in RETRIABLE_CODES and not any(each.get("reason") == "DisruptionBudget" for each in error.details.get("causes", ()))

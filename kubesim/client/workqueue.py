@@ -2,7 +2,7 @@
 
 - Keys are processed in the order in which they were added. Adding a queued key again does nothing.
 - A key that is added while it is being processed is queued again when that ends.
-- Of several delayed adds of a key, the earliest wins.
+- If a key is added with a delay several times, the delay that ends first applies.
 - Retries back off per key, from 5 ms doubling up to 1000 s.
 
 The queue has no workers of its own: it calls ``on_ready`` when it stops being empty. It is compiled, in ``_core/support/workqueue.pyx``.

@@ -1,7 +1,7 @@
-"""Durations as arguments of Python calls: a string such as ``"30s"``, or a ``timedelta``.
+"""Parses the durations that users pass to kubesim's Python API: a string such as ``"30s"``, or a ``timedelta``.
 
-An integer is nanoseconds, as in earlier releases. Everywhere else (files, flags, traces) a bare number is seconds, so an integer
-always raises a ``UnitWarning``. A float is refused: it could be ``1.5`` seconds or ``1.5 * SECOND`` nanoseconds.
+An integer is read as nanoseconds, for compatibility with earlier releases. In files, flags and traces a bare number means seconds, so a
+nonzero integer issues a ``UnitWarning``. A float is refused, because it could mean ``1.5`` seconds or ``1.5 * SECOND`` nanoseconds.
 """
 
 import sys
@@ -37,10 +37,10 @@ def is_bare_integer(value: object) -> bool:
 
 
 def unit_advice(value: int) -> str:
-    """Say how an integer is read, and how to state its unit."""
-    meant = format_duration(value)
-    advice = f'write "{value}s" for seconds' if value < MILLISECOND else f'write "{meant}", or "{value}s" for seconds'
-    return f"{value} means {meant}, since integers are nanoseconds; {advice}"
+    """Return the warning text that explains how the integer ``value`` is read, and how to state its unit."""
+    as_read = format_duration(value)
+    advice = f'write "{value}s" for seconds' if value < MILLISECOND else f'write "{as_read}", or "{value}s" for seconds'
+    return f"{value} means {as_read}, since integers are nanoseconds; {advice}"
 
 
 def duration_ns(field: str, value: Duration) -> int:
@@ -50,15 +50,17 @@ def duration_ns(field: str, value: Duration) -> int:
     try:
         span_ns = read_duration(value, unit_ns=1)
     except ValueError as error:
+        # A number inside a string is read as seconds, so the message must not suggest nanoseconds.
         reason = str(error).replace("nanoseconds", "seconds") if isinstance(value, str) else error
-        raise ValueError(f"{field} is {value!r}{' ns' if type(value) is int else ''}; {reason}") from None
+        unit = " ns" if type(value) is int else ""
+        raise ValueError(f"{field} is {value!r}{unit}; {reason}") from None
     if is_bare_integer(value):
         warn_of_unit(field, span_ns)
     return span_ns
 
 
 def warn_of_unit(field: str, value: int) -> None:
-    """Raise a ``UnitWarning`` at the line of the program that called kubesim."""
+    """Issue a ``UnitWarning``, attributed to the nearest calling frame outside kubesim."""
     frame, level = sys._getframe(), 1
     while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith(("kubesim.", "contextlib")):
         frame, level = frame.f_back, level + 1

@@ -1,6 +1,7 @@
-"""The kernel: an event queue, the named random streams of one seed, and the digest of the run.
+"""The kernel of a simulation: its event queue, its seeded random streams, and the digest (a running hash) of its history.
 
-It is single-threaded, never sleeps and reads no clock. A driver (``kubesim/drive``) decides whether time jumps or follows the wall clock.
+The kernel is single-threaded, never sleeps and reads no real clock. A driver from ``kubesim/drive`` runs it, and decides whether virtual
+time jumps from event to event or follows the wall clock.
 """
 
 from collections.abc import Callable, Generator
@@ -14,12 +15,12 @@ from kubesim.kernel.time import EPOCH_NS
 
 __all__ = ["PRIORITY_EARLY", "PRIORITY_LATE", "PRIORITY_NORMAL", "PRIORITY_STANDING", "Kernel"]
 
-# Among equal times the lower runs first; equal priorities run in the order of insertion.
+# Among events of equal time, the lower priority runs first. Events of equal priority run in the order of insertion.
 PRIORITY_EARLY = -100
 PRIORITY_NORMAL = 0
 PRIORITY_LATE = 100
-# From PRIORITY_STANDING (1000) on, an event is a background event: a timer that always exists (compaction, the expiry of an Event), or a
-# timeout that is not expected to fire. They run like all others, but a simulation in which only they are left counts as idle.
+# An event with a priority of at least ``PRIORITY_STANDING`` (1000) is a background event: a timer that always exists (compaction, the
+# expiry of an Event), or a timeout that is not expected to fire. A simulation in which only background events are left counts as idle.
 
 
 class Kernel(Agenda):
@@ -40,7 +41,7 @@ class Kernel(Agenda):
 
     def __new__(cls, seed: int = 0, start_ns: int = EPOCH_NS, shuffle_ties: bool = False) -> Self:
         """Allocate the event queue, which takes its parameters here and not in ``__init__``."""
-        tie_seed = Stream(seed, "kernel/ties").u64() | 1 if shuffle_ties else 0
+        tie_seed = Stream(seed, "kernel/ties").u64() | 1 if shuffle_ties else 0  # "| 1" avoids 0, which turns shuffling off
         return super().__new__(cls, start_ns, tie_seed)
 
     def __init__(self, seed: int = 0, start_ns: int = EPOCH_NS, shuffle_ties: bool = False) -> None:
@@ -49,23 +50,25 @@ class Kernel(Agenda):
         self.shuffle_ties = shuffle_ties
         self.trace = Trace()
         self._streams = Streams(seed)
-        self.on_reseed: list[Callable[[], object]] = []  # for whatever has drawn a future time, and can draw it again
+        self.on_reseed: list[Callable[[], object]] = []  # called after ``reseed``, so that components can redraw their random deadlines
 
     def rng(self, name: str) -> Stream:
-        """Return the random stream of this name: its draws depend on (seed, name) only, never on which streams were asked for before."""
+        """Return the random stream with this name. Its draws depend only on the seed and the name, not on other streams."""
         return self._streams.stream(name)
 
     def reseed(self, seed: int) -> None:
-        """Change all draws from now on. The order of ``shuffle_ties`` stays."""
+        """Reseed all random streams, so that future draws differ. The event order of ``shuffle_ties`` is not affected."""
         self._streams.reseed(seed)
         self.seed = self._streams.seed
         for function in list(self.on_reseed):
             function()
 
     def run(self) -> Generator[int | None, int, None]:
-        """A generator for drivers: it yields the next event's time (None without one), is sent the present time, and runs what is due.
+        """Return a generator through which a driver runs the simulation.
 
-        Every event sees its own time as ``now_ns``, even if the driver is late. Afterwards ``now_ns`` is the driver's time.
+        It yields the time of the next event, or None if there is none. The driver sends back the current time, and the generator runs the
+        events that are due by then. During each event ``now_ns`` is that event's time, even if the driver is late. Afterwards ``now_ns`` is
+        the driver's time.
         """
         while True:
             deadline_ns = self.next_time()

@@ -23,8 +23,8 @@ class LinkProfile:
 
     Messages arrive in order, except for the fraction ``reorder``, which may overtake earlier ones. The fraction ``duplication`` arrives a
     second time, with its own delay. With a ``quantum_ns``, messages arrive at multiples of it, as with a network card that coalesces
-    interrupts; a receiver then gets many in one instant. Messages on a ``standing`` link, such as heartbeats, are background events, which
-    idle detection ignores.
+    interrupts; a receiver then gets many in one instant. If ``standing`` is set, as for heartbeats, messages in flight do not keep the
+    simulation from counting as idle.
     """
 
     latency_ns: int = 0
@@ -63,12 +63,12 @@ class Network:
         self.name = name
         self.counts = NetworkCounts(0, 0, 0, 0)
         self.links: dict[tuple[str, str], Link] = {}  # by (source, destination)
-        self.fault_listeners: list[Callable[[], object]] = []  # see ``announce_fault``
+        self.fault_listeners: list[Callable[[], object]] = []  # called before each change; see ``announce_fault``
         self._profile = profile or LinkProfile()
         self._receivers: dict[str, Receive] = {}
         self._down: set[str] = set()
         self._cut: set[tuple[str, str]] = set()
-        self._group_of: dict[str, int] = {}  # empty without a partition
+        self._group_of: dict[str, int] = {}  # host -> its group in the partition; empty without a partition
 
     # -- hosts and links
 
@@ -87,13 +87,13 @@ class Network:
         """Return the link in this direction. Raises ValueError for an unknown host."""
         link = self.links.get((source, destination))
         if link is None:
-            self._require(source)
-            self._require(destination)
+            self._require_host(source)
+            self._require_host(destination)
             self.announce_fault()
             stream = self.kernel.rng(f"{self.name}/{source}/{destination}")
             link = Link(self.kernel, stream, self.counts, source, self._receivers[destination], self._profile)
             self.links[source, destination] = link
-            self._update(source, destination)
+            self._update_link(source, destination)
         return link
 
     def send(self, source: str, destination: str, message: Any) -> None:
@@ -101,12 +101,12 @@ class Network:
         (self.links.get((source, destination)) or self.link(source, destination)).send(message)
 
     def linger_ns(self, source: str, destination: str) -> int:
-        """How long a sender can wait without delaying the arrival of its message: up to a quantum, and 0 with jitter."""
+        """Return how long a sender can wait without delaying its message: less than the link's ``quantum_ns``, and 0 with jitter."""
         return self.link(source, destination).linger_ns()
 
     def is_up(self, host: str) -> bool:
         """Whether a host is up."""
-        self._require(host)
+        self._require_host(host)
         return host not in self._down
 
     def reaches(self, source: str, destination: str) -> bool:
@@ -121,45 +121,47 @@ class Network:
     # -- faults
 
     def announce_fault(self) -> None:
-        """Tell ``fault_listeners`` that the network, or a process on it, is about to change.
+        """Call ``fault_listeners``, because the network or a process on it is about to change.
 
-        Whatever skips idle time listens here, and catches up before the change takes effect.
+        Idle components may skip their periodic messages, such as heartbeats, to save simulation time. They listen here, so that they can
+        account for the skipped messages before the change takes effect.
         """
         for listener in self.fault_listeners:
             listener()
 
     def set_link(self, source: str, destination: str, profile: LinkProfile, *, one_way: bool = False) -> None:
         """Set the profile of the link between two hosts, in both directions or in one."""
-        for pair in self._changing(source, destination, one_way):
+        for pair in self._begin_link_change(source, destination, one_way):
             self.links[pair].profile = profile
 
     def cut(self, source: str, destination: str, *, one_way: bool = False) -> None:
         """Drop all messages between two hosts, in both directions or in one."""
-        for pair in self._changing(source, destination, one_way):
+        for pair in self._begin_link_change(source, destination, one_way):
             self._cut.add(pair)
-            self._update(*pair)
+            self._update_link(*pair)
 
     def mend(self, source: str, destination: str, *, one_way: bool = False) -> None:
         """Undo ``cut``."""
-        for pair in self._changing(source, destination, one_way):
+        for pair in self._begin_link_change(source, destination, one_way):
             self._cut.discard(pair)
-            self._update(*pair)
+            self._update_link(*pair)
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """Let messages pass only inside a group; hosts that are named in none are one more group. Replaces an earlier partition.
+        """Let messages pass only between hosts of the same group. The hosts that no group lists form one more group.
 
-        Links that were cut one by one stay cut. Raises ValueError for a host that does not exist or is in two groups.
+        This replaces an earlier partition. Links that were cut with ``cut`` stay cut. Raises ValueError for a host that does not exist or
+        is in two groups.
         """
         group_of: dict[str, int] = {}
         for number, group in enumerate(groups, start=1):
             for host in group:
-                self._require(host)
+                self._require_host(host)
                 if host in group_of:
                     raise ValueError(f"host {host!r} is in two groups; expected every host in one")
                 group_of[host] = number
         self.announce_fault()
         self._group_of = group_of
-        self._update_all()
+        self._update_links()
 
     def heal(self) -> None:
         """End the partition and mend every link. Hosts that are down stay down."""
@@ -171,16 +173,16 @@ class Network:
         if self.is_up(host):
             self.announce_fault()
             self._down.add(host)
-            self._update_all(host)
+            self._update_links(host)
 
     def host_up(self, host: str) -> None:
         """Undo ``host_down``."""
         if not self.is_up(host):
             self.announce_fault()
             self._down.discard(host)
-            self._update_all(host)
+            self._update_links(host)
 
-    def _changing(self, source: str, destination: str, one_way: bool) -> list[tuple[str, str]]:
+    def _begin_link_change(self, source: str, destination: str, one_way: bool) -> list[tuple[str, str]]:
         """Announce a change of the links between two hosts, and return their keys."""
         pairs = [(source, destination)] if one_way else [(source, destination), (destination, source)]
         for pair in pairs:
@@ -188,17 +190,17 @@ class Network:
         self.announce_fault()
         return pairs
 
-    def _update_all(self, host: str | None = None) -> None:
+    def _update_links(self, host: str | None = None) -> None:
         for pair in self.links:
             if host is None or host in pair:
-                self._update(*pair)
+                self._update_link(*pair)
 
-    def _update(self, source: str, destination: str) -> None:
+    def _update_link(self, source: str, destination: str) -> None:
         link = self.links[source, destination]
         in_one_group = self._group_of.get(source, 0) == self._group_of.get(destination, 0)
         link.can_send = source not in self._down
         link.can_deliver = in_one_group and destination not in self._down and (source, destination) not in self._cut
 
-    def _require(self, host: str) -> None:
+    def _require_host(self, host: str) -> None:
         if host not in self._receivers:
             raise ValueError(f"host {host!r} does not exist; expected one that was added")

@@ -25,7 +25,10 @@ class Streams:
         return stream
 
     def reseed(self, seed: int) -> None:
-        """Restart every stream from a seed that is derived from this one and the old one, so that no uid is drawn twice."""
+        """Restart every stream from a new seed.
+
+        The new seed is derived from both ``seed`` and the old seed, so that reusing a seed does not repeat earlier draws, such as uids.
+        """
         self.seed = Stream(seed, f"reseed/{self.seed}").u64()
         for name, stream in self._streams.items():
             stream.reseed(self.seed, name)

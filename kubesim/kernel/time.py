@@ -1,6 +1,6 @@
 """Times and durations: integer nanoseconds, and their conversion from and to Kubernetes' strings.
 
-A time counts from the Unix epoch; the present one is ``Kernel.now_ns``. The calendar is proleptic Gregorian, in UTC and without leap
+Times count from the Unix epoch; ``Kernel.now_ns`` is the current time. The calendar is proleptic Gregorian, in UTC and without leap
 seconds, for the years 1 to 9999. The formats are Go's: RFC 3339 for ``metav1.Time`` (whole seconds) and ``metav1.MicroTime`` (six digits),
 and the notation of ``time.Duration``.
 """
@@ -46,15 +46,16 @@ def parse_time(text: str) -> int:
     if match is None:
         raise ValueError(f"time {text!r} is not an RFC 3339 time; expected for example 2026-01-01T00:00:00Z")
     year, month, day, hour, minute, second = (int(part) for part in match.group(1, 2, 3, 4, 5, 6))
+    fraction, offset_sign = match.group(7, 8)
     offset_hour, offset_minute = int(match[9] or 0), int(match[10] or 0)
-    if not (year and 1 <= month <= 12 and 1 <= day <= _days_of(year, month)):
+    if not (year and 1 <= month <= 12 and 1 <= day <= _days_in_month(year, month)):
         raise ValueError(f"time {text!r} names a day that does not exist; expected a date of the years 0001 to 9999")
     if hour > 23 or minute > 59 or second > 59 or offset_hour > 23 or offset_minute > 59:
         raise ValueError(f"time {text!r} names an hour, minute, second or offset that does not exist; expected at most 23:59:59")
     seconds = _days_since_epoch(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second
     offset = offset_hour * 3_600 + offset_minute * 60
-    seconds += offset if match[8] == "-" else -offset
-    return seconds * SECOND + int((match[7] or "0").ljust(9, "0"))
+    seconds += offset if offset_sign == "-" else -offset
+    return seconds * SECOND + int((fraction or "0").ljust(9, "0"))
 
 
 def parse_duration(text: str) -> int:
@@ -82,7 +83,7 @@ def parse_duration(text: str) -> int:
 
 
 def parse_go_duration(text: str) -> int:
-    """As ``parse_duration``, for a text that a Go program reads: Go has no unit for days."""
+    """Like ``parse_duration``, but refuse the unit ``d`` (days), as Go's ``time.ParseDuration`` does."""
     if "d" in text:
         raise ValueError(f"duration {text!r} is not understood; expected units of at most hours, for example 24h")
     return parse_duration(text)
@@ -91,13 +92,13 @@ def parse_go_duration(text: str) -> int:
 def read_duration(value: Any, unit_ns: int = SECOND) -> int:
     """Read a duration that a user gave: a string such as ``"1m30s"``, a number of seconds (also as a string), or a ``timedelta``.
 
-    ``unit_ns`` is the unit of a value that is a number. Raises ValueError, saying what was expected, for a negative or malformed one.
+    ``unit_ns`` is the unit of a numeric ``value``. Raises ValueError for a negative or malformed duration.
 
     >>> read_duration("1.5") == read_duration(1.5) == read_duration("1500ms")
     True
     """
     try:
-        span_ns = _nanoseconds(value, unit_ns)
+        span_ns = _to_nanoseconds(value, unit_ns)
     except (ValueError, OverflowError):
         unit = "seconds" if unit_ns == SECOND else "nanoseconds"
         raise ValueError(f'expected a duration such as "30s" or "1m30s", or a number of {unit}') from None
@@ -108,7 +109,7 @@ def read_duration(value: Any, unit_ns: int = SECOND) -> int:
     return span_ns
 
 
-def _nanoseconds(value: Any, unit_ns: int) -> int:
+def _to_nanoseconds(value: Any, unit_ns: int) -> int:
     if isinstance(value, str):
         return parse_duration(f"{value}s" if BARE_NUMBER.fullmatch(value) else value)
     if hasattr(value, "total_seconds"):
@@ -132,29 +133,29 @@ def format_duration(duration_ns: int) -> str:
         return "0s"
     if rest < SECOND:
         unit = next(unit for unit in ("ms", "µs", "ns") if UNITS_NS[unit] <= rest)
-        return f"{sign}{_decimal(rest, UNITS_NS[unit])}{unit}"
+        return f"{sign}{_format_decimal(rest, UNITS_NS[unit])}{unit}"
     minutes, seconds_ns = divmod(rest, MINUTE)
     hours, minutes = divmod(minutes, 60)
-    text = f"{_decimal(seconds_ns, SECOND)}s"
+    text = f"{_format_decimal(seconds_ns, SECOND)}s"
     if hours:
         return f"{sign}{hours}h{minutes}m{text}"
     return f"{sign}{minutes}m{text}" if minutes else sign + text
 
 
-def _decimal(value: int, unit: int) -> str:
+def _format_decimal(value: int, unit: int) -> str:
     whole, part = divmod(value, unit)
     digits = len(str(unit)) - 1
     return f"{whole}.{part:0{digits}d}".rstrip("0") if part else str(whole)
 
 
 def _days_since_epoch(year: int, month: int, day: int) -> int:
-    # The inverse of the computation in _core/kernel/calendar.pyx.
+    # The inverse of the computation in _core/kernel/calendar.pyx. An era is 400 years, and years begin on the 1st of March.
     year -= month <= 2
     era, year_of_era = divmod(year, 400)
     day_of_year = (153 * (month - 3 if month > 2 else month + 9) + 2) // 5 + day - 1
     return era * 146_097 + year_of_era * 365 + year_of_era // 4 - year_of_era // 100 + day_of_year - 719_468
 
 
-def _days_of(year: int, month: int) -> int:
+def _days_in_month(year: int, month: int) -> int:
     is_leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
     return 29 if month == 2 and is_leap else MONTH_DAYS[month - 1]

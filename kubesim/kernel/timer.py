@@ -1,4 +1,8 @@
-"""A background timer that can skip the periods in which it would change nothing."""
+"""A timer that can be suspended while a simulation is idle, and later catches up on the periods that it has skipped.
+
+Periodic work such as heartbeats and Lease renewals uses it to save simulation time. By default it is a background timer, which does not
+keep a simulation from counting as idle.
+"""
 
 from collections.abc import Callable
 from typing import Any
@@ -7,12 +11,15 @@ from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
 
 
 def done_until_ns(kernel: Kernel) -> int:
-    """The time up to which all background timers have fired. Inside an event, those of the present instant are still to come."""
+    """Return the time up to which all background timers have fired.
+
+    While an event is running, the background timers of the current time have not fired yet, so the result is one nanosecond earlier.
+    """
     return kernel.now_ns - 1 if kernel.is_running else kernel.now_ns
 
 
 class Timer:
-    """At most one pending call. A periodic function starts its timer again each time.
+    """A one-shot timer with at most one pending call. For periodic work, the function calls ``start`` again each time.
 
     >>> kernel = Kernel(start_ns=0)
     >>> timer = Timer(kernel)
@@ -56,7 +63,7 @@ class Timer:
         return range(self.due_ns, done_until_ns(self._kernel) + 1, period_ns) if self._is_suspended else range(0)
 
     def resume(self, period_ns: int) -> range:
-        """Schedule a suspended call at its next due time, and return the times that it has ``missed``."""
+        """Schedule a suspended periodic call for its next due time, and return the times of the calls that were skipped."""
         missed = self.missed(period_ns)
         self.resume_later(len(missed) * period_ns)
         return missed
