@@ -1,4 +1,4 @@
-"""The kinds of the API: ``KINDS`` is the registry of all built-in ones."""
+"""The built-in Kubernetes kinds, one module each, with their defaults, validation and printer columns. ``KINDS`` is their registry."""
 
 from kubesim.api.kinds.registry import KindRegistry, built_in_kinds
 

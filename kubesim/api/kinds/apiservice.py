@@ -1,6 +1,8 @@
-"""APIService. Upstream: kube-aggregator/pkg/apis/apiregistration/validation and pkg/registry/apiservice.
+"""The APIService kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
 
 An APIService without a Service represents a locally served group, and is Available from the start.
+
+Upstream: kube-aggregator/pkg/apis/apiregistration/validation and pkg/registry/apiservice.
 """
 
 from collections.abc import Sequence
@@ -9,10 +11,10 @@ from kubesim.api import field, names
 from kubesim.api.conditions import get_condition
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.checks import text_errors
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.types import Object
 
 GROUP_PRIORITY_MAX, VERSION_PRIORITY_MAX = 20000, 1000
@@ -21,7 +23,7 @@ LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "L
 
 
 def _default(service: Object) -> Object:
-    return changed_spec(service, lambda spec: change(spec, "service", lambda reference: fill(reference, {"port": 443})))
+    return map_spec(service, lambda spec: change(spec, "service", lambda reference: fill(reference, {"port": 443})))
 
 
 def _prepare_create(service: Object) -> Object:
@@ -36,32 +38,34 @@ def _validate(service: Object) -> Sequence[FieldError]:
     expected = f"{version}.{group}"
 
     def check(name: str) -> list[str]:
-        wrong = names.check_path_segment(name)
-        return wrong or ([] if name == expected else [f'must be `spec.version+"."+spec.group`: {field.quote(expected)}'])
+        messages = names.check_path_segment(name)
+        return messages or ([] if name == expected else [f'must be `spec.version+"."+spec.group`: {field.quote(expected)}'])
 
-    wrong = metadata_errors(service, namespaced=False, check=check)
+    errs = metadata_errors(service, namespaced=False, check=check)
     if not group and version != "v1":
-        wrong.append(field.required("spec.group", "only v1 may have an empty group and it better be legacy kube"))
+        errs.append(field.required("spec.group", "only v1 may have an empty group and it better be legacy kube"))
     if group:
-        wrong += text_errors(group, "spec.group", names.check_dns_subdomain)
-    wrong += text_errors(version, "spec.version", names.check_dns_1035_label)
+        errs += syntax_errors(group, "spec.group", names.check_dns_subdomain)
+    errs += syntax_errors(version, "spec.version", names.check_dns_1035_label)
     for name, value_max in (("groupPriorityMinimum", GROUP_PRIORITY_MAX), ("versionPriority", VERSION_PRIORITY_MAX)):
         if not 0 < spec.get(name, 0) <= value_max:
-            wrong.append(field.invalid(f"spec.{name}", spec.get(name, 0), f"must be positive and less than {value_max}"))
-    return wrong + _reference_errors(spec)
+            errs.append(field.invalid(f"spec.{name}", spec.get(name, 0), f"must be positive and less than {value_max}"))
+    return errs + _service_reference_errors(spec)
 
 
-def _reference_errors(spec: Object) -> list[FieldError]:
-    reference, bundle, skips = spec.get("service"), spec.get("caBundle"), bool(spec.get("insecureSkipTLSVerify"))
+def _service_reference_errors(spec: Object) -> list[FieldError]:
+    reference = spec.get("service")
+    bundle = spec.get("caBundle")
+    skips_tls_verify = bool(spec.get("insecureSkipTLSVerify"))
     at = "spec.insecureSkipTLSVerify"
     if reference is None:
-        wrong = [field.invalid("spec.caBundle", f"{len(bundle)} bytes", "local APIServices may not have a caBundle")] if bundle else []
-        return wrong + ([field.invalid(at, True, "local APIServices may not have insecureSkipTLSVerify")] if skips else [])
-    wrong = [field.required(f"spec.service.{name}") for name in ("namespace", "name") if not reference.get(name)]
+        errs = [field.invalid("spec.caBundle", f"{len(bundle)} bytes", "local APIServices may not have a caBundle")] if bundle else []
+        return errs + ([field.invalid(at, True, "local APIServices may not have insecureSkipTLSVerify")] if skips_tls_verify else [])
+    errs = [field.required(f"spec.service.{name}") for name in ("namespace", "name") if not reference.get(name)]
     port = reference.get("port", 0)
     if problems := names.check_port_number(port):
-        wrong.append(field.invalid("spec.service.port", port, f"port is not valid: {','.join(problems)}"))
-    return wrong + ([field.invalid(at, True, "may not be true if caBundle is present")] if skips and bundle else [])
+        errs.append(field.invalid("spec.service.port", port, f"port is not valid: {','.join(problems)}"))
+    return errs + ([field.invalid(at, True, "may not be true if caBundle is present")] if skips_tls_verify and bundle else [])
 
 
 def _service_cell(service: Object, now_ns: int) -> str:
@@ -87,6 +91,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), metadata (M), other fields (S).
     update_order="mMS",
     group="apiregistration.k8s.io",
     version="v1",

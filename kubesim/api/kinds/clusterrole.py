@@ -1,4 +1,7 @@
-"""ClusterRole. Upstream: pkg/registry/rbac/clusterrole/strategy.go."""
+"""The ClusterRole kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/rbac/clusterrole/strategy.go.
+"""
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE

@@ -1,4 +1,6 @@
-"""ConfigMap: strings and bytes by key, at most 1 MiB, optionally immutable.
+"""The ConfigMap kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+A ConfigMap holds at most 1 MiB of strings and bytes, and can be made immutable.
 
 Upstream: ValidateConfigMap.
 """
@@ -17,34 +19,35 @@ SIZE_MAX = 1024 * 1024
 
 def _validate(config: Object) -> Sequence[FieldError]:
     data, binary = config.get("data") or {}, config.get("binaryData") or {}
-    wrong = metadata_errors(config)
+    errs = metadata_errors(config)
     size = 0
     for key, value in data.items():
-        wrong += [field.invalid(f"data[{key}]", key, message) for message in names.check_config_key(key)]
+        errs += [field.invalid(f"data[{key}]", key, message) for message in names.check_config_key(key)]
         if key in binary:
-            wrong.append(field.invalid(f"data[{key}]", key, "duplicate of key present in binaryData"))
+            errs.append(field.invalid(f"data[{key}]", key, "duplicate of key present in binaryData"))
         size += len(value.encode())
     for key, value in binary.items():
-        wrong += [field.invalid(f"binaryData[{key}]", key, message) for message in names.check_config_key(key)]
-        size += len(value) * 3 // 4
+        errs += [field.invalid(f"binaryData[{key}]", key, message) for message in names.check_config_key(key)]
+        size += len(value) * 3 // 4  # the size after base64 decoding
     if size > SIZE_MAX:
-        wrong.append(field.too_long("[]", SIZE_MAX))
-    return wrong
+        errs.append(field.too_long("[]", SIZE_MAX))
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     if not old.get("immutable"):
-        return wrong
+        return errs
     if not new.get("immutable"):
-        wrong.append(field.forbidden("immutable", "field is immutable when `immutable` is set"))
+        errs.append(field.forbidden("immutable", "field is immutable when `immutable` is set"))
     for name in ("data", "binaryData"):
         if (new.get(name) or {}) != (old.get(name) or {}):
-            wrong.append(field.forbidden(name, "field is immutable when `immutable` is set"))
-    return wrong
+            errs.append(field.forbidden(name, "field is immutable when `immutable` is set"))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
     update_order="muMS",
     group="",
     version="v1",

@@ -1,9 +1,9 @@
-"""The ``Kind`` interface: metadata and pure strategy functions, which the apiserver calls in a fixed order.
+"""``Kind`` describes one Kubernetes kind: its discovery data and its strategy functions, which the apiserver calls in this order.
 
 create: ``default`` -> admission (mutating) -> ``prepare_create`` -> ``validate`` -> admission (validating) -> store
 update: ``default`` -> admission -> ``prepare_update`` -> ``validate`` + ``validate_update`` -> admission -> store
 
-All functions take plain JSON dicts and must not modify them, because they may be shared with the store or with other Pods of a template.
+All functions take JSON dicts and must not modify them, because they may be shared with the store or with other Pods of a template.
 ``default`` and the ``prepare`` functions return a new object that shares the unchanged parts. The ``validate`` functions return field
 errors in upstream's order.
 """
@@ -29,7 +29,7 @@ class Column(NamedTuple):
     format: str = ""
 
 
-def _same(obj: Object) -> Object:
+def _unchanged(obj: Object) -> Object:
     return obj
 
 
@@ -43,7 +43,12 @@ def _no_errors(*_: Object) -> Sequence[FieldError]:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """One kind of the API, at its storage version. A file api/kinds/<kind>.py exports it as ``KIND``."""
+    """One kind of the API, at its storage version. Each module api/kinds/<kind>.py exports an instance as ``KIND``.
+
+    ``update_order`` reproduces the order in which upstream reports the errors of an update. Each letter stands for a group of errors:
+    M for the metadata errors of ``validate``, S for its other errors, m for the metadata errors of ``validate_update``, and u for its
+    other errors. A letter may repeat or be absent.
+    """
 
     group: str
     version: str
@@ -55,31 +60,33 @@ class Kind:
     categories: tuple[str, ...] = ()
     schema: str = ""  # name of the definition in the schema data, e.g. "io.k8s.api.apps.v1.Deployment"
     subresources: tuple[str, ...] = ()  # "status", "scale", "binding", ...
-    default: Callable[[Object], Object] = _same
-    prepare_create: Callable[[Object], Object] = _same
-    prepare_update: Callable[[Object, Object], Object] = _keep_new  # (new, old): keeps status, bumps nothing
+    default: Callable[[Object], Object] = _unchanged
+    prepare_create: Callable[[Object], Object] = _unchanged
+    prepare_update: Callable[[Object, Object], Object] = _keep_new  # (new, old): keeps the old status; does not raise the generation
     prepare_status: Callable[[Object, Object], Object] = _keep_new  # (new, old) for the status subresource: returns a new object
     validate: Callable[[Object], Sequence[FieldError]] = _no_errors
     validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # runs on create, in addition to ``validate``
     validate_update: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     validate_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
-    validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors  # checks that simulated components skip
+    validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors  # skipped for writes of simulated components
     columns: tuple[Column, ...] = ()
     row_order: Callable[[Object], Any] | None = None  # sort key for table rows; default: list order
     field_annotations: tuple[str, ...] = ()  # annotations that are fields of the internal type, and so are hidden in responses
-    selectable_fields: Mapping[str, Callable[[Object], str]] = field(default_factory=dict)  # beside metadata.name and .namespace
+    selectable_fields: Mapping[str, Callable[[Object], str]] = field(default_factory=dict)  # besides name and namespace
     has_generation: bool = True  # metadata.generation starts at 1 and increases when the spec changes
     allow_unconditional_update: bool = True
-    update_order: str = "MSmu"  # the order of the update validation steps (``parts.judgement``)
-    generates_names: bool = True  # False: generateName gets no random suffix, as upstream does for meaningful names
+    update_order: str = "MSmu"  # see the class docstring
+    generates_names: bool = True  # False: generateName gets no random suffix, as for IPAddress upstream
     allow_create_on_update: bool = False
-    scale: Mapping[str, str] | None = None  # of a custom resource: the JSON paths of its scale subresource
-    verbatim_fields: tuple[str, ...] = ()  # that upstream keeps as bytes (``kubesim.api.verbatim``)
+    scale: Mapping[str, str] | None = None  # custom resources only: the JSON paths of its scale subresource
+    verbatim_fields: tuple[str, ...] = ()  # fields that upstream stores as raw JSON bytes (see ``kubesim.api.verbatim``)
     refuses_create: str = ""  # if set, creates are rejected for this reason
     is_custom: bool = False  # defined by a CustomResourceDefinition
-    defaults_on_read: bool = False  # a stored object may lack defaults, such as those that its definition got later
-    in_version: Callable[[str], "Kind | None"] | None = None  # (apiVersion): with the defaults and validation of another served version
-    prepare_delete: Callable[[Object, str], Object] | None = None  # (obj, now): the first delete stores this result instead
+    defaults_on_read: bool = False  # a stored object may lack defaults, such as those added to its CRD after it was written
+    # Given another served apiVersion, returns this kind with the defaults and validation of that version.
+    in_version: Callable[[str], "Kind | None"] | None = None
+    # Called with (obj, now) on the first delete request. The result is stored, and the object is not removed yet.
+    prepare_delete: Callable[[Object, str], Object] | None = None
     default_grace_period_seconds: Callable[[Object], int] | None = None  # Pods only: graceful deletion
     resource: str = ""  # "plural" or "plural.group": the key of the registry, filled in below
 
@@ -89,5 +96,5 @@ class Kind:
 
     @property
     def api_version(self) -> str:
-        """``group/version``, or ``version`` for the core group."""
+        """Return ``group/version``, or only ``version`` for the core group."""
         return f"{self.group}/{self.version}" if self.group else self.version

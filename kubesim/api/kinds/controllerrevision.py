@@ -1,13 +1,18 @@
-"""ControllerRevision: a numbered snapshot of a workload's template that never changes. Upstream: ValidateControllerRevision."""
+"""The ControllerRevision kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+A ControllerRevision is a numbered snapshot of a workload's template. Its data is immutable.
+
+Upstream: ValidateControllerRevision.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import count
+from kubesim.api.kinds.parts.cells import count_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors, not_negative_errors
+from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.api.meta import controller_of
 from kubesim.api.verbatim import text_of
@@ -15,7 +20,7 @@ from kubesim.types import Object
 
 
 def _validate(revision: Object) -> Sequence[FieldError]:
-    return metadata_errors(revision) + not_negative_errors(revision.get("revision"), "revision")
+    return metadata_errors(revision) + negative_value_errors(revision.get("revision"), "revision")
 
 
 def _validate_create(revision: Object) -> Sequence[FieldError]:
@@ -26,9 +31,9 @@ def _validate_create(revision: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     after, before = new.get("data"), old.get("data")
-    return wrong if text_of(after) == text_of(before) else [*wrong, field.invalid("data", after, IMMUTABLE)]
+    return errs if text_of(after) == text_of(before) else [*errs, field.invalid("data", after, IMMUTABLE)]
 
 
 def _controller_cell(revision: Object, now_ns: int) -> str:
@@ -41,6 +46,7 @@ def _controller_cell(revision: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), metadata (M), other fields (S), changes to other fields (u).
     update_order="mMSu",
     group="apps",
     version="v1",
@@ -51,6 +57,6 @@ KIND = Kind(
     validate_create=_validate_create,
     validate_update=_validate_update,
     verbatim_fields=("data",),
-    columns=(NAME, Column("Controller", "string", _controller_cell), Column("Revision", "string", count("revision")), AGE),
+    columns=(NAME, Column("Controller", "string", _controller_cell), Column("Revision", "string", count_cell("revision")), AGE),
     has_generation=False,
 )

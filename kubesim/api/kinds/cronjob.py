@@ -1,4 +1,7 @@
-"""CronJob. Upstream: pkg/registry/batch/cronjob/strategy.go, ValidateCronJobSpec in pkg/apis/batch/validation."""
+"""The CronJob kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/batch/cronjob/strategy.go, ValidateCronJobSpec in pkg/apis/batch/validation.
+"""
 
 import re
 from collections.abc import Sequence
@@ -7,32 +10,32 @@ from kubesim.api import field, zones
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts import cron
-from kubesim.api.kinds.parts.cells import age, at, selector, size
-from kubesim.api.kinds.parts.checks import choice_errors, not_negative
+from kubesim.api.kinds.parts.cells import field_cell, length_cell, selector_cell, time_since_cell
+from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.job_spec import default_job_parts, job_spec_errors
+from kubesim.api.kinds.parts.job_spec import default_job_nested_fields, job_spec_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, changed_spec, empty_status, fill, get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import change, empty_status, fill, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.types import Object
 
-POLICIES = ("Allow", "Forbid", "Replace")
+CONCURRENCY_POLICIES = ("Allow", "Forbid", "Replace")
 NAME_SIZE_MAX = 52  # Job names add an 11-character suffix
-_SPEC = {"concurrencyPolicy": "Allow", "suspend": False, "successfulJobsHistoryLimit": 3, "failedJobsHistoryLimit": 1}
-_ZONE_WRONG = "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
+_SPEC_DEFAULTS = {"concurrencyPolicy": "Allow", "suspend": False, "successfulJobsHistoryLimit": 3, "failedJobsHistoryLimit": 1}
+_ZONE_MESSAGE = "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"
 _ZONE_PART = re.compile(r"[A-Za-z.\-_0-9+]{1,14}\Z")
 
 
 def _default_job_template(template: Object) -> Object:
-    return change(fill(template, {"metadata": {}}), "spec", default_job_parts)
+    return change(fill(template, {"metadata": {}}), "spec", default_job_nested_fields)
 
 
 def _default_spec(spec: Object) -> Object:
-    return change(fill(spec, _SPEC), "jobTemplate", _default_job_template)
+    return change(fill(spec, _SPEC_DEFAULTS), "jobTemplate", _default_job_template)
 
 
 def _default(cron_job: Object) -> Object:
-    return changed_spec(cron_job, _default_spec)
+    return map_spec(cron_job, _default_spec)
 
 
 def _schedule_errors(text: str) -> list[FieldError]:
@@ -48,7 +51,7 @@ def _schedule_errors(text: str) -> list[FieldError]:
     return []
 
 
-def _zone_errors(zone: str | None) -> list[FieldError]:
+def _time_zone_errors(zone: str | None) -> list[FieldError]:
     path = "spec.timeZone"
     if zone is None:
         return []
@@ -56,38 +59,38 @@ def _zone_errors(zone: str | None) -> list[FieldError]:
         return [field.invalid(path, zone, "timeZone must be nil or non-empty string")]
     if any(part in (".", "..") or part.startswith("-") or not _ZONE_PART.match(part) for part in zone.split("/")):
         return [field.invalid(path, zone, f"unknown time zone {zone}")]
-    wrong = [field.invalid(path, zone, _ZONE_WRONG)] if zone.lower() == "local" else []
+    errs = [field.invalid(path, zone, _ZONE_MESSAGE)] if zone.lower() == "local" else []
     try:
         zones.zone(zone)
     except ValueError as error:
-        return wrong if zone == "Local" else [*wrong, field.invalid(path, zone, str(error))]
-    return wrong
+        return errs if zone == "Local" else [*errs, field.invalid(path, zone, str(error))]
+    return errs
 
 
 def _job_errors(spec: Object, path: str) -> list[FieldError]:
-    wrong = job_spec_errors(spec, path)
+    errs = job_spec_errors(spec, path)
     if spec.get("selector") is not None:
-        wrong.append(field.invalid(f"{path}.selector", spec["selector"], "`selector` will be auto-generated"))
+        errs.append(field.invalid(f"{path}.selector", spec["selector"], "`selector` will be auto-generated"))
     if spec.get("manualSelector"):
-        wrong.append(field.not_supported(f"{path}.manualSelector", True, ("nil", "false")))
-    return wrong
+        errs.append(field.not_supported(f"{path}.manualSelector", True, ("nil", "false")))
+    return errs
 
 
 def _spec_errors(spec: Object) -> list[FieldError]:
-    wrong = _schedule_errors(spec.get("schedule", ""))
-    wrong += not_negative(spec, "spec", ("startingDeadlineSeconds",))
-    wrong += _zone_errors(spec.get("timeZone"))
-    wrong += choice_errors(spec.get("concurrencyPolicy"), "spec.concurrencyPolicy", POLICIES, is_required=True)
-    wrong += _job_errors((spec.get("jobTemplate") or {}).get("spec") or {}, "spec.jobTemplate.spec")
-    return wrong + not_negative(spec, "spec", ("successfulJobsHistoryLimit", "failedJobsHistoryLimit"))
+    errs = _schedule_errors(spec.get("schedule", ""))
+    errs += negative_fields_errors(spec, "spec", ("startingDeadlineSeconds",))
+    errs += _time_zone_errors(spec.get("timeZone"))
+    errs += enum_errors(spec.get("concurrencyPolicy"), "spec.concurrencyPolicy", CONCURRENCY_POLICIES, is_required=True)
+    errs += _job_errors((spec.get("jobTemplate") or {}).get("spec") or {}, "spec.jobTemplate.spec")
+    return errs + negative_fields_errors(spec, "spec", ("successfulJobsHistoryLimit", "failedJobsHistoryLimit"))
 
 
 def _validate(cron_job: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(cron_job) + _spec_errors(cron_job["spec"])
+    errs = metadata_errors(cron_job) + _spec_errors(cron_job["spec"])
     name = cron_job["metadata"].get("name", "")
     if len(name) > NAME_SIZE_MAX:
-        wrong.append(field.invalid("metadata.name", name, f"must be no more than {NAME_SIZE_MAX} characters"))
-    return wrong
+        errs.append(field.invalid("metadata.name", name, f"must be no more than {NAME_SIZE_MAX} characters"))
+    return errs
 
 
 def _containers(cron_job: Object) -> list[Object]:
@@ -95,6 +98,7 @@ def _containers(cron_job: Object) -> list[Object]:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
     update_order="mSu",
     group="batch",
     version="v1",
@@ -113,14 +117,14 @@ KIND = Kind(
     validate_status=metadata_update_errors,
     columns=(
         NAME,
-        Column("Schedule", "string", at("spec", "schedule")),
-        Column("Timezone", "string", at("spec", "timeZone", missing=NONE)),
+        Column("Schedule", "string", field_cell("spec", "schedule")),
+        Column("Timezone", "string", field_cell("spec", "timeZone", missing=NONE)),
         Column("Suspend", "boolean", lambda cron_job, now_ns: "True" if get_in(cron_job, "spec", "suspend") else "False"),
-        Column("Active", "integer", size("status", "active")),
-        Column("Last Schedule", "string", age("status", "lastScheduleTime", missing=NONE)),
+        Column("Active", "integer", length_cell("status", "active")),
+        Column("Last Schedule", "string", time_since_cell("status", "lastScheduleTime", missing=NONE)),
         AGE,
-        Column("Containers", "string", lambda cron_job, now_ns: ",".join(item["name"] for item in _containers(cron_job)), 1),
-        Column("Images", "string", lambda cron_job, now_ns: ",".join(item["image"] for item in _containers(cron_job)), 1),
-        Column("Selector", "string", selector("spec", "jobTemplate", "spec", "selector"), 1),
+        Column("Containers", "string", lambda cron_job, now_ns: ",".join(item["name"] for item in _containers(cron_job)), priority=1),
+        Column("Images", "string", lambda cron_job, now_ns: ",".join(item["image"] for item in _containers(cron_job)), priority=1),
+        Column("Selector", "string", selector_cell("spec", "jobTemplate", "spec", "selector"), priority=1),
     ),
 )

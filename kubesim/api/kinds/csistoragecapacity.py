@@ -1,11 +1,14 @@
-"""CSIStorageCapacity. Upstream: pkg/apis/storage/validation/validation.go."""
+"""The CSIStorageCapacity kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/storage/validation/validation.go.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.checks import text_errors
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
@@ -13,21 +16,21 @@ from kubesim.types import Object
 
 
 def _validate(capacity: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(capacity)
-    wrong += label_selector_errors(capacity.get("nodeTopology"), "nodeTopology")
-    wrong += text_errors(capacity.get("storageClassName", ""), "storageClassName", names.check_dns_subdomain)
+    errs = metadata_errors(capacity)
+    errs += label_selector_errors(capacity.get("nodeTopology"), "nodeTopology")
+    errs += syntax_errors(capacity.get("storageClassName", ""), "storageClassName", names.check_dns_subdomain)
     for name in ("capacity", "maximumVolumeSize"):
         amount = capacity.get(name)
         if amount is not None and quantity.compare(amount, "0") < 0:
-            wrong.append(field.invalid(name, amount, names.NOT_NEGATIVE))
-    return wrong
+            errs.append(field.invalid(name, amount, names.NOT_NEGATIVE))
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     for name in ("nodeTopology", "storageClassName"):
-        wrong += immutable_errors(new.get(name), old.get(name), name)
-    return wrong
+        errs += immutable_errors(new.get(name), old.get(name), name)
+    return errs
 
 
 KIND = Kind(

@@ -1,5 +1,7 @@
-"""CustomResourceDefinition. Upstream: apiextensions-apiserver/pkg/apis/apiextensions (v1/defaults.go, validation/validation.go), its
-registry strategy and storage (which turns a first delete into a mark and a finalizer).
+"""The CustomResourceDefinition (CRD) kind: its defaults, validation and two-step deletion. The kind registry loads ``KIND`` from here.
+
+Upstream: apiextensions-apiserver/pkg/apis/apiextensions (v1/defaults.go, validation/validation.go), and the CRD registry's strategy and
+storage, where the first delete only sets ``deletionTimestamp`` and adds a finalizer.
 """
 
 from collections.abc import Iterator, Sequence
@@ -16,36 +18,39 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import keep_all_but_status
-from kubesim.api.kinds.parts.webhook_clients import client_errors
+from kubesim.api.kinds.parts.webhook_clients import client_config_errors
 from kubesim.types import Object
 
-APPROVED = "api-approved.kubernetes.io"
-APPROVAL_TEXT = f'protected groups must have approval annotation "{APPROVED}", see https://github.com/kubernetes/enhancements/pull/1111'
+APPROVAL_ANNOTATION = "api-approved.kubernetes.io"
+APPROVAL_TEXT = (
+    f'protected groups must have approval annotation "{APPROVAL_ANNOTATION}", see https://github.com/kubernetes/enhancements/pull/1111'
+)
 COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")
 COLUMN_FORMATS = ("binary", "byte", "date", "date-time", "double", "float", "int32", "int64", "password")
+# The prefixes that each JSON path of the scale subresource may have.
 SCALE_PATHS = {"specReplicasPath": (".spec.",), "statusReplicasPath": (".status.",), "labelSelectorPath": (".spec.", ".status.")}
-NO_DOT = "must be a simple json path starting with ."
+MISSING_DOT_MESSAGE = "must be a simple json path starting with ."
 WARNING_BYTES_MAX, SELECTABLE_FIELDS_MAX = 256, 8
-HOISTED = ("schema", "subresources", "additionalPrinterColumns", "selectableFields")
-PENDING = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
+HOISTABLE_FIELDS = ("schema", "subresources", "additionalPrinterColumns", "selectableFields")
+DELETION_PENDING_MESSAGE = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
 
 
 def _default(definition: Object) -> Object:
     spec = definition.get("spec") or {}
-    given = spec.get("names") or {}
-    filled = dict(given)
-    if not given.get("singular") and given.get("kind"):
-        filled["singular"] = given["kind"].lower()
-    if not given.get("listKind") and given.get("kind"):
-        filled["listKind"] = f"{given['kind']}List"
+    crd_names = spec.get("names") or {}
+    defaulted = dict(crd_names)
+    if not crd_names.get("singular") and crd_names.get("kind"):
+        defaulted["singular"] = crd_names["kind"].lower()
+    if not crd_names.get("listKind") and crd_names.get("kind"):
+        defaulted["listKind"] = f"{crd_names['kind']}List"
     conversion = spec.get("conversion") or {"strategy": "None"}
-    if filled == given and conversion is spec.get("conversion"):
+    if defaulted == crd_names and conversion is spec.get("conversion"):
         return definition
-    return {**definition, "spec": {**spec, "names": filled, "conversion": conversion}}
+    return {**definition, "spec": {**spec, "names": defaulted, "conversion": conversion}}
 
 
 def _prepare_create(definition: Object) -> Object:
-    """A new CRD has no accepted names, and ``storedVersions`` holds its storage version."""
+    """Set the initial status: no accepted names, and the storage version as the only entry of ``storedVersions``."""
     status: Object = {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}}
     stored = [version.get("name", "") for version in definition.get("spec", {}).get("versions") or () if version.get("storage")]
     return {**definition, "status": {**status, "storedVersions": stored[:1] or None}}
@@ -55,13 +60,13 @@ def _prepare_update(new: Object, old: Object) -> Object:
     """Keep the status, and add a new storage version to ``storedVersions``."""
     status = old.get("status") or {}
     stored = list(status.get("storedVersions") or ())
-    current = [each.get("name", "") for each in new["spec"].get("versions") or () if each.get("storage")]
+    current = [version.get("name", "") for version in new["spec"].get("versions") or () if version.get("storage")]
     stored += [name for name in current if name not in stored]
     return {**new, "status": {**status, "storedVersions": stored}}
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """Without stored versions, the storage version is the only one."""
+    """Prepare a status update. An empty ``storedVersions`` defaults to the storage version."""
     status = new.get("status") or {}
     if not status.get("storedVersions"):
         new = {**new, "status": {**status, "storedVersions": _prepare_create(old)["status"]["storedVersions"]}}
@@ -69,53 +74,55 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 
 def prepare_delete(definition: Object, now: str) -> Object:
-    """The first delete marks the CRD as terminating. It stays until its custom resources are deleted."""
+    """Mark the CRD as terminating and add a finalizer, so that it remains until its custom resources are deleted."""
     metadata = {**definition["metadata"], "deletionTimestamp": now, "resourceVersion": ""}
     finalizers = list(metadata.get("finalizers") or ())
     metadata["finalizers"] = finalizers if FINALIZER in finalizers else [*finalizers, FINALIZER]
     status = definition.get("status") or {}
-    pending = {"type": "Terminating", "status": "True", "reason": "InstanceDeletionPending", "message": PENDING}
-    found = conditions.set_condition(status.get("conditions"), pending, now)
-    return {**definition, "metadata": metadata, "status": {**status, "conditions": found}}
+    pending = {"type": "Terminating", "status": "True", "reason": "InstanceDeletionPending", "message": DELETION_PENDING_MESSAGE}
+    new_conditions = conditions.set_condition(status.get("conditions"), pending, now)
+    return {**definition, "metadata": metadata, "status": {**status, "conditions": new_conditions}}
 
 
 # -- validation --
 
 
-def hoisted(spec: Object) -> tuple[Object, list[Object]]:
-    """The spec in upstream's internal form: settings that are identical in all versions move to the top level."""
+def hoist_common_fields(spec: Object) -> tuple[Object, list[Object]]:
+    """Return the settings that are identical in all versions, and the versions without those settings.
+
+    Upstream's internal type keeps such settings at the top level of the spec, which determines the paths in its errors.
+    """
     versions = [dict(version) for version in spec.get("versions") or ()]
-    top: Object = {}
-    for name in HOISTED if versions else ():
+    common: Object = {}
+    for name in HOISTABLE_FIELDS if versions else ():
         first = versions[0].get(name)
         if all(version.get(name) == first for version in versions):
             if first is not None:
-                top[name] = first
+                common[name] = first
             for version in versions:
                 version.pop(name, None)
-    return top, versions
+    return common, versions
 
 
 def _validate(definition: Object) -> Sequence[FieldError]:
     spec = definition.get("spec") or {}
     group = spec.get("group", "")
-    wrong = [*metadata_errors(definition, namespaced=False), *_own_name_errors(definition)]
-    wrong += _spec_errors(spec)
-    wrong += _stored_errors(spec, (definition.get("status") or {}).get("storedVersions"))
-    if (group in ("k8s.io", "kubernetes.io") or group.endswith((".k8s.io", ".kubernetes.io"))) and not (
-        (definition["metadata"].get("annotations") or {}).get(APPROVED)
-    ):
-        wrong.append(field.required(f"metadata.annotations[{APPROVED}]", APPROVAL_TEXT))
+    errs = [*metadata_errors(definition, namespaced=False), *_crd_name_errors(definition)]
+    errs += _spec_errors(spec)
+    errs += _stored_versions_errors(spec, (definition.get("status") or {}).get("storedVersions"))
+    is_protected_group = group in ("k8s.io", "kubernetes.io") or group.endswith((".k8s.io", ".kubernetes.io"))
+    if is_protected_group and not (definition["metadata"].get("annotations") or {}).get(APPROVAL_ANNOTATION):
+        errs.append(field.required(f"metadata.annotations[{APPROVAL_ANNOTATION}]", APPROVAL_TEXT))
     if spec.get("preserveUnknownFields"):
         if any(_has_default(version.get("schema")) for version in spec.get("versions") or ()):
-            wrong.append(field.invalid("spec.preserveUnknownFields", True, "must be false in order to use defaults in the schema"))
-        why = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
-        wrong.append(field.invalid("spec.preserveUnknownFields", True, why))
-    return wrong
+            errs.append(field.invalid("spec.preserveUnknownFields", True, "must be false in order to use defaults in the schema"))
+        detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"
+        errs.append(field.invalid("spec.preserveUnknownFields", True, detail))
+    return errs
 
 
-def _own_name_errors(definition: Object) -> Sequence[FieldError]:
-    """A CRD must be named ``<plural>.<group>``. On update the plural is immutable."""
+def _crd_name_errors(definition: Object) -> Sequence[FieldError]:
+    """Validate that a new CRD is named ``<plural>.<group>``. An update skips this check, because the plural is immutable."""
     spec, name = definition.get("spec") or {}, definition["metadata"].get("name", "")
     is_new = (definition.get("status") or {}).get("conditions") is None
     if not is_new or name == f"{(spec.get('names') or {}).get('plural', '')}.{spec.get('group', '')}":
@@ -123,14 +130,16 @@ def _own_name_errors(definition: Object) -> Sequence[FieldError]:
     return [field.invalid("metadata.name", name, 'must be spec.names.plural+"."+spec.group')]
 
 
-def _has_default(given: Any) -> bool:
-    if isinstance(given, dict):
-        return "default" in given or any(_has_default(each) for each in given.values())
-    return isinstance(given, list) and any(_has_default(each) for each in given)
+def _has_default(value: Any) -> bool:
+    if isinstance(value, dict):
+        return "default" in value or any(_has_default(item) for item in value.values())
+    return isinstance(value, list) and any(_has_default(item) for item in value)
 
 
 def _spec_errors(spec: Object) -> Iterator[FieldError]:
-    group, scope, given = spec.get("group", ""), spec.get("scope", ""), spec.get("names") or {}
+    group = spec.get("group", "")
+    scope = spec.get("scope", "")
+    crd_names = spec.get("names") or {}
     if not group:
         yield field.required("spec.group")
     elif messages := names.check_dns_subdomain(group):
@@ -141,37 +150,38 @@ def _spec_errors(spec: Object) -> Iterator[FieldError]:
         yield field.required("spec.scope")
     elif scope not in ("Cluster", "Namespaced"):
         yield field.not_supported("spec.scope", scope, ("Cluster", "Namespaced"))
-    top, versions = hoisted(spec)
-    yield from _versions_errors(top, versions)
+    common, versions = hoist_common_fields(spec)
+    yield from _versions_errors(common, versions)
     for key in ("plural", "singular", "kind", "listKind"):
-        if not given.get(key):
+        if not crd_names.get(key):
             yield field.required(f"spec.names.{key}")
-    yield from _name_errors(given)
-    if _schema(top) is not None:
-        has_status = any((each.get("subresources") or {}).get("status") is not None for each in (top, *versions))
-        yield from schema_errors(_schema(top), "spec.validation.openAPIV3Schema", has_status)
-    yield from _part_errors(top, "spec", "may only be set when validations.schema is included")
+    yield from _names_errors(crd_names)
+    if _schema(common) is not None:
+        has_status = any((settings.get("subresources") or {}).get("status") is not None for settings in (common, *versions))
+        yield from schema_errors(_schema(common), "spec.validation.openAPIV3Schema", has_status)
+    yield from _version_settings_errors(common, "spec", "may only be set when validations.schema is included")
     yield from _conversion_errors(spec.get("conversion") or {}, "spec.conversion")
 
 
-def _schema(given: Object) -> Any:
-    return (given.get("schema") or {}).get("openAPIV3Schema")
+def _schema(settings: Object) -> Any:
+    return (settings.get("schema") or {}).get("openAPIV3Schema")
 
 
-def _versions_errors(top: Object, versions: list[Object]) -> Iterator[FieldError]:
+def _versions_errors(common: Object, versions: list[Object]) -> Iterator[FieldError]:
     """Validate each version and the list as a whole."""
     for index, version in enumerate(versions):
-        if _schema(top) is None and _schema(version) is None:
+        if _schema(common) is None and _schema(version) is None:
             yield field.required(f"spec.versions[{index}].schema.openAPIV3Schema")
     for index, version in enumerate(versions):
-        path, name = f"spec.versions[{index}]", version.get("name", "")
+        path = f"spec.versions[{index}]"
+        name = version.get("name", "")
         if messages := names.check_dns_1035_label(name):
             yield field.invalid(f"{path}.name", name, ",".join(messages))
         yield from _deprecation_errors(version, f"{path}.deprecationWarning")
         if _schema(version) is not None:
-            own = version.get("subresources") or top.get("subresources") or {}
-            yield from schema_errors(_schema(version), f"{path}.schema.openAPIV3Schema", own.get("status") is not None)
-        yield from _part_errors(version, path, "may only be set when `version.schema.openAPIV3Schema` is not included")
+            subresources = version.get("subresources") or common.get("subresources") or {}
+            yield from schema_errors(_schema(version), f"{path}.schema.openAPIV3Schema", subresources.get("status") is not None)
+        yield from _version_settings_errors(version, path, "may only be set when `version.schema.openAPIV3Schema` is not included")
     if len({version.get("name", "") for version in versions}) < len(versions):
         yield _versions_error(versions, "must contain unique version names")
     if sum(bool(version.get("storage")) for version in versions) != 1:
@@ -191,9 +201,9 @@ def _deprecation_errors(version: Object, path: str) -> Iterator[FieldError]:
         yield field.invalid(path, text, "must not be an empty string")
     for index, letter in enumerate(text):
         if not letter.isprintable():
-            place = len(text[:index].encode())
-            why = f"must only contain printable UTF-8 characters; non-printable character found at index {place}"
-            yield field.invalid(path, text, why)
+            byte_offset = len(text[:index].encode())
+            detail = f"must only contain printable UTF-8 characters; non-printable character found at index {byte_offset}"
+            yield field.invalid(path, text, detail)
             return
 
 
@@ -206,14 +216,14 @@ def _conversion_errors(conversion: Object, path: str) -> Iterator[FieldError]:
         yield field.not_supported(f"{path}.strategy", strategy, ("None", "Webhook"))
     client, versions = webhook.get("clientConfig"), webhook.get("conversionReviewVersions") or []
     if strategy != "Webhook":
-        for name, given in (("webhookClientConfig", client is not None), ("conversionReviewVersions", bool(versions))):
-            if given:
+        for name, is_set in (("webhookClientConfig", client is not None), ("conversionReviewVersions", bool(versions))):
+            if is_set:
                 yield field.forbidden(f"{path}.{name}", "should not be set when strategy is not set to Webhook")
         return
     if client is None:
         yield field.required(f"{path}.webhookClientConfig", "required when strategy is set to Webhook")
     else:
-        yield from client_errors(client, f"{path}.webhookClientConfig")
+        yield from client_config_errors(client, f"{path}.webhookClientConfig")
     yield from _review_version_errors(versions, f"{path}.conversionReviewVersions")
 
 
@@ -231,9 +241,9 @@ def _review_version_errors(versions: list[str], path: str) -> Iterator[FieldErro
         yield field.invalid(path, versions, "must include at least one of v1, v1beta1")
 
 
-def _versions_error(versions: list[Object], why: str) -> FieldError:
-    """Upstream shows its internal type, with Go's names."""
-    shown = [
+def _versions_error(versions: list[Object], detail: str) -> FieldError:
+    """Build an error about ``spec.versions`` that prints the versions with the Go field names of upstream's internal type."""
+    error_value = [
         {
             "Name": version.get("name", ""), "Served": bool(version.get("served")), "Storage": bool(version.get("storage")),
             "Deprecated": bool(version.get("deprecated")), "DeprecationWarning": version.get("deprecationWarning"),
@@ -242,72 +252,73 @@ def _versions_error(versions: list[Object], why: str) -> FieldError:
         }
         for version in versions
     ]  # fmt: skip
-    return FieldError("spec.versions", "FieldValueInvalid", f"Invalid value: {orjson.dumps(shown).decode()}: {why}")
+    return FieldError("spec.versions", "FieldValueInvalid", f"Invalid value: {orjson.dumps(error_value).decode()}: {detail}")
 
 
-def _name_errors(given: Object, path: str = "spec.names") -> Iterator[FieldError]:
+def _names_errors(crd_names: Object, path: str = "spec.names") -> Iterator[FieldError]:
     check = names.check_dns_1035_label
     for key in ("plural", "singular"):
-        if given.get(key) and (messages := check(given[key])):
-            yield field.invalid(f"{path}.{key}", given[key], ",".join(messages))
+        if crd_names.get(key) and (messages := check(crd_names[key])):
+            yield field.invalid(f"{path}.{key}", crd_names[key], ",".join(messages))
     for key in ("kind", "listKind"):
-        if given.get(key) and (messages := check(given[key].lower())):
-            yield field.invalid(f"{path}.{key}", given[key], "may have mixed case, but should otherwise match: " + ",".join(messages))
-    for index, short in enumerate(given.get("shortNames") or ()):
+        if crd_names.get(key) and (messages := check(crd_names[key].lower())):
+            yield field.invalid(f"{path}.{key}", crd_names[key], "may have mixed case, but should otherwise match: " + ",".join(messages))
+    for index, short in enumerate(crd_names.get("shortNames") or ()):
         if messages := check(short):
             yield field.invalid(f"{path}.shortNames[{index}]", short, ",".join(messages))
-    if given.get("kind") and given["kind"] == given.get("listKind"):
-        yield field.invalid(f"{path}.listKind", given["listKind"], "kind and listKind may not be the same")
-    for index, category in enumerate(given.get("categories") or ()):
+    if crd_names.get("kind") and crd_names["kind"] == crd_names.get("listKind"):
+        yield field.invalid(f"{path}.listKind", crd_names["listKind"], "kind and listKind may not be the same")
+    for index, category in enumerate(crd_names.get("categories") or ()):
         if messages := check(category):
             yield field.invalid(f"{path}.categories[{index}]", category, ",".join(messages))
 
 
-def _part_errors(given: Object, path: str, no_schema: str) -> Iterator[FieldError]:
+def _version_settings_errors(settings: Object, path: str, no_schema_message: str) -> Iterator[FieldError]:
     """Validate subresources, printer columns and selectable fields, at the top level or in one version."""
-    scale = (given.get("subresources") or {}).get("scale")
+    scale = (settings.get("subresources") or {}).get("scale")
     if scale is not None:
         for name, roots in SCALE_PATHS.items():
             yield from _scale_path_errors(scale.get(name, ""), f"{path}.subresources.scale.{name}", roots)
-    for index, column in enumerate(given.get("additionalPrinterColumns") or ()):
+    for index, column in enumerate(settings.get("additionalPrinterColumns") or ()):
         yield from _column_errors(column, f"{path}.additionalPrinterColumns[{index}]")
-    selectable = given.get("selectableFields")
-    if selectable and _schema(given) is None:
-        yield field.invalid(f"{path}.selectableFields", "", no_schema)
+    selectable = settings.get("selectableFields")
+    if selectable and _schema(settings) is None:
+        yield field.invalid(f"{path}.selectableFields", "", no_schema_message)
     elif selectable:
-        yield from _selectable_errors(selectable, _schema(given), f"{path}.selectableFields")
+        yield from _selectable_fields_errors(selectable, _schema(settings), f"{path}.selectableFields")
 
 
-def _selectable_errors(fields: list[Object], schema: Object, path: str) -> Iterator[FieldError]:
+def _selectable_fields_errors(fields: list[Object], schema: Object, path: str) -> Iterator[FieldError]:
     seen: set[tuple[str, ...]] = set()
-    for index, each in enumerate(fields):
-        place, text = f"{path}[{index}].jsonPath", each.get("jsonPath", "")
+    for index, selectable in enumerate(fields):
+        error_path = f"{path}[{index}].jsonPath"
+        text = selectable.get("jsonPath", "")
         if not text:
-            yield field.required(place)
+            yield field.required(error_path)
             continue
         try:
-            steps, found = follow(schema, text, brackets=False)
+            keys, field_schema = follow(schema, text, brackets=False)
         except ValueError as error:
-            yield field.invalid(place, text, f"is an invalid path: {error}")
+            yield field.invalid(error_path, text, f"is an invalid path: {error}")
             continue
-        if steps[0] == "metadata":
-            yield field.invalid(place, text, "must not point to fields in metadata")
-        if (found or {}).get("type") not in ("string", "boolean", "integer"):
-            why = "must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed."
-            yield field.invalid(place, text, why)
-        if steps in seen:
-            yield field.duplicate(place, text)
-        seen.add(steps)
+        if keys[0] == "metadata":
+            yield field.invalid(error_path, text, "must not point to fields in metadata")
+        if (field_schema or {}).get("type") not in ("string", "boolean", "integer"):
+            detail = "must point to a field of type string, boolean or integer. Enum string fields and strings with formats are allowed."
+            yield field.invalid(error_path, text, detail)
+        if keys in seen:
+            yield field.duplicate(error_path, text)
+        seen.add(keys)
     if len(seen) > SELECTABLE_FIELDS_MAX:
         yield field.too_many(path, len(seen), SELECTABLE_FIELDS_MAX)
 
 
 def _scale_path_errors(text: str, path: str, roots: tuple[str, ...]) -> Iterator[FieldError]:
     if not text:
-        if len(roots) == 1:
+        if len(roots) == 1:  # only labelSelectorPath, which has two roots, is optional
             yield field.required(path)
     elif not text.startswith("."):
-        yield field.invalid(path, text, NO_DOT)
+        yield field.invalid(path, text, MISSING_DOT_MESSAGE)
     elif not text.startswith(roots):
         where = roots[0][:-1] if len(roots) == 1 else "either .spec or .status"
         yield field.invalid(path, text, f"should be a json path under {where}")
@@ -316,30 +327,30 @@ def _scale_path_errors(text: str, path: str, roots: tuple[str, ...]) -> Iterator
 def _column_errors(column: Object, path: str) -> Iterator[FieldError]:
     if not column.get("name"):
         yield field.required(f"{path}.name")
-    type_, form = column.get("type", ""), column.get("format", "")
+    type_, format_ = column.get("type", ""), column.get("format", "")
     if not type_:
         yield field.required(f"{path}.type", f"must be one of {','.join(COLUMN_TYPES)}")
     elif type_ not in COLUMN_TYPES:
         yield field.invalid(f"{path}.type", type_, f"must be one of {','.join(COLUMN_TYPES)}")
-    if form and form not in COLUMN_FORMATS:
-        yield field.invalid(f"{path}.format", form, f"must be one of {','.join(COLUMN_FORMATS)}")
+    if format_ and format_ not in COLUMN_FORMATS:
+        yield field.invalid(f"{path}.format", format_, f"must be one of {','.join(COLUMN_FORMATS)}")
     text = column.get("jsonPath", "")
     if not text:
         yield field.required(f"{path}.JSONPath")
     elif not text.startswith("."):
-        yield field.invalid(f"{path}.JSONPath", text, NO_DOT)
+        yield field.invalid(f"{path}.JSONPath", text, MISSING_DOT_MESSAGE)
 
 
-def _stored_errors(spec: Object, stored: list[str] | None) -> Iterator[FieldError]:
+def _stored_versions_errors(spec: Object, stored: list[str] | None) -> Iterator[FieldError]:
     if not stored:
         yield field.invalid("status.storedVersions", stored, "must have at least one stored version")
         return
-    known = [version.get("name") for version in spec.get("versions") or ()]
+    version_names = [version.get("name") for version in spec.get("versions") or ()]
     for index, name in enumerate(stored):
-        if name not in known:
-            why = f"and must remain in spec.versions until a storage migration ensures no data remains persisted in {name}"
-            why = f"{name} was previously a storage version, {why} and removes {name} from status.storedVersions"
-            yield field.invalid(f"status.storedVersions[{index}]", name, f"missing from spec.versions; {why}")
+        if name not in version_names:
+            detail = f"and must remain in spec.versions until a storage migration ensures no data remains persisted in {name}"
+            detail = f"{name} was previously a storage version, {detail} and removes {name} from status.storedVersions"
+            yield field.invalid(f"status.storedVersions[{index}]", name, f"missing from spec.versions; {detail}")
     for version in reversed(spec.get("versions") or ()):
         if version.get("storage"):
             if version.get("name") not in stored:
@@ -349,18 +360,18 @@ def _stored_errors(spec: Object, stored: list[str] | None) -> Iterator[FieldErro
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     accepted = new["status"].get("acceptedNames") or {}
-    return [*metadata_update_errors(new, old), *_name_errors(accepted, "status.acceptedNames")]
+    return [*metadata_update_errors(new, old), *_names_errors(accepted, "status.acceptedNames")]
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     after, before = new.get("spec") or {}, old.get("spec") or {}
-    wrong = list(metadata_update_errors(new, old))
+    errs = list(metadata_update_errors(new, old))
     if conditions.is_true(old, "Established"):
-        wrong += immutable_errors(after.get("scope"), before.get("scope"), "spec.scope")
-        wrong += immutable_errors(after.get("names", {}).get("kind"), before.get("names", {}).get("kind"), "spec.names.kind")
-    wrong += immutable_errors(after.get("group"), before.get("group"), "spec.group")
-    wrong += immutable_errors(after.get("names", {}).get("plural"), before.get("names", {}).get("plural"), "spec.names.plural")
-    return wrong
+        errs += immutable_errors(after.get("scope"), before.get("scope"), "spec.scope")
+        errs += immutable_errors(after.get("names", {}).get("kind"), before.get("names", {}).get("kind"), "spec.names.kind")
+    errs += immutable_errors(after.get("group"), before.get("group"), "spec.group")
+    errs += immutable_errors(after.get("names", {}).get("plural"), before.get("names", {}).get("plural"), "spec.names.plural")
+    return errs
 
 
 KIND = Kind(

@@ -1,49 +1,60 @@
-"""Deployment. Upstream: pkg/registry/apps/deployment/strategy.go, ValidateDeployment in pkg/apis/apps/validation."""
+"""The Deployment kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/apps/deployment/strategy.go, ValidateDeployment in pkg/apis/apps/validation.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count, selector
+from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, not_above_all_errors
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, not_negative_errors
+from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
+from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, changed_spec, empty_status, fill, get_in, keep_all_but_status, keep_status, put, without
-from kubesim.api.kinds.parts.workload import available_errors, collision_errors, selector_errors, status_count_errors, template_errors
+from kubesim.api.kinds.parts.shape import change, empty_status, fill, get_in, keep_all_but_status, keep_status, map_spec, put, without
+from kubesim.api.kinds.parts.workload import (
+    available_replicas_errors,
+    collision_count_errors,
+    selector_errors,
+    status_count_errors,
+    template_errors,
+)
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 ROLLING_UPDATE, RECREATE = "RollingUpdate", "Recreate"
-_SPEC = {"replicas": 1, "strategy": {}, "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600}
-_ROLLING = {"maxUnavailable": "25%", "maxSurge": "25%"}
+_SPEC_DEFAULTS = {"replicas": 1, "strategy": {}, "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600}
+_ROLLING_UPDATE_DEFAULTS = {"maxUnavailable": "25%", "maxSurge": "25%"}
 
 
+# ``IdentityMemo`` caches a function's result by the identity of its argument, so an unchanged spec is processed only once.
 @IdentityMemo
 def _default_strategy(strategy: Object) -> Object:
-    filled = fill(strategy, {"type": ROLLING_UPDATE})
-    if filled["type"] != ROLLING_UPDATE:
-        return filled
-    return change(fill(filled, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, _ROLLING))
+    defaulted = fill(strategy, {"type": ROLLING_UPDATE})
+    if defaulted["type"] != ROLLING_UPDATE:
+        return defaulted
+    return change(fill(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, _ROLLING_UPDATE_DEFAULTS))
 
 
 @IdentityMemo
 def _default_spec(spec: Object) -> Object:
-    return change(change(fill(spec, _SPEC), "strategy", _default_strategy), "template", default_template)
+    return change(change(fill(spec, _SPEC_DEFAULTS), "strategy", _default_strategy), "template", default_template)
 
 
 def _default(deployment: Object) -> Object:
-    return changed_spec(deployment, _default_spec)
+    return map_spec(deployment, _default_spec)
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """A status update cannot change a Deployment's labels."""
-    kept = keep_all_but_status(new, old)
+    """Prepare a status update, which cannot change a Deployment's labels."""
+    prepared = keep_all_but_status(new, old)
     labels = old["metadata"].get("labels")
     if new["metadata"].get("labels") is labels:
-        return kept
-    return {**kept, "metadata": put(without(new["metadata"], "labels"), "labels", labels) if labels else without(new["metadata"], "labels")}
+        return prepared
+    metadata = without(new["metadata"], "labels")
+    return {**prepared, "metadata": put(metadata, "labels", labels) if labels else metadata}
 
 
 @IdentityMemo
@@ -55,8 +66,8 @@ def _strategy_errors(strategy: Object) -> list[FieldError]:
             return [field.forbidden(f"{at}.rollingUpdate", "may not be specified when strategy `type` is 'Recreate'")]
         return []
     if strategy.get("type") != ROLLING_UPDATE:
-        shown = {"Type": strategy.get("type", ""), "RollingUpdate": rolling}
-        return [field.not_supported(at, shown, [RECREATE, ROLLING_UPDATE])]
+        error_value = {"Type": strategy.get("type", ""), "RollingUpdate": rolling}
+        return [field.not_supported(at, error_value, [RECREATE, ROLLING_UPDATE])]
     if rolling is None:
         return [field.required(f"{at}.rollingUpdate", "this should be defaulted and never be nil")]
     return _rolling_errors(rolling, f"{at}.rollingUpdate")
@@ -64,26 +75,26 @@ def _strategy_errors(strategy: Object) -> list[FieldError]:
 
 def _rolling_errors(rolling: Object, path: str) -> list[FieldError]:
     unavailable, surge = rolling.get("maxUnavailable"), rolling.get("maxSurge")
-    wrong = int_or_percent_errors(unavailable, f"{path}.maxUnavailable")
-    wrong += int_or_percent_errors(surge, f"{path}.maxSurge")
+    errs = int_or_percent_errors(unavailable, f"{path}.maxUnavailable")
+    errs += int_or_percent_errors(surge, f"{path}.maxSurge")
     if is_zero(unavailable) and is_zero(surge):
-        wrong.append(field.invalid(f"{path}.maxUnavailable", unavailable, "may not be 0 when `maxSurge` is 0"))
-    return wrong + not_above_all_errors(unavailable, f"{path}.maxUnavailable")
+        errs.append(field.invalid(f"{path}.maxUnavailable", unavailable, "may not be 0 when `maxSurge` is 0"))
+    return errs + over_100_percent_errors(unavailable, f"{path}.maxUnavailable")
 
 
 @IdentityMemo
 def _spec_errors(spec: Object) -> list[FieldError]:
-    wrong = not_negative_errors(spec.get("replicas"), "spec.replicas")
-    wrong += selector_errors(spec, "empty selector is invalid for deployment")
-    wrong += template_errors(spec, "spec.template")
-    wrong += _strategy_errors(spec.get("strategy") or {})
-    wrong += not_negative_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
-    wrong += not_negative_errors(spec.get("revisionHistoryLimit"), "spec.revisionHistoryLimit")
+    errs = negative_value_errors(spec.get("replicas"), "spec.replicas")
+    errs += selector_errors(spec, "empty selector is invalid for deployment")
+    errs += template_errors(spec, "spec.template")
+    errs += _strategy_errors(spec.get("strategy") or {})
+    errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
+    errs += negative_value_errors(spec.get("revisionHistoryLimit"), "spec.revisionHistoryLimit")
     deadline = spec.get("progressDeadlineSeconds")
-    wrong += not_negative_errors(deadline, "spec.progressDeadlineSeconds")
+    errs += negative_value_errors(deadline, "spec.progressDeadlineSeconds")
     if deadline is not None and deadline <= (spec.get("minReadySeconds") or 0):
-        wrong.append(field.invalid("spec.progressDeadlineSeconds", deadline, "must be greater than minReadySeconds"))
-    return wrong
+        errs.append(field.invalid("spec.progressDeadlineSeconds", deadline, "must be greater than minReadySeconds"))
+    return errs
 
 
 def _validate(deployment: Object) -> Sequence[FieldError]:
@@ -91,11 +102,11 @@ def _validate(deployment: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
-    return wrong + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
+    errs = metadata_update_errors(new, old)
+    return errs + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
 
 
-_COUNTS = (
+_STATUS_COUNT_FIELDS = (
     "observedGeneration",
     "replicas",
     "updatedReplicas",
@@ -108,9 +119,11 @@ _COUNTS = (
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
-    wrong = metadata_update_errors(new, old)
-    wrong += status_count_errors(status, (*_COUNTS, "terminatingReplicas"), ("updatedReplicas", "readyReplicas", "availableReplicas"))
-    return wrong + available_errors(status, "readyReplicas") + collision_errors(new, old)
+    errs = metadata_update_errors(new, old)
+    errs += status_count_errors(
+        status, (*_STATUS_COUNT_FIELDS, "terminatingReplicas"), ("updatedReplicas", "readyReplicas", "availableReplicas")
+    )
+    return errs + available_replicas_errors(status, "readyReplicas") + collision_count_errors(new, old)
 
 
 def _ready_cell(deployment: Object, now_ns: int) -> str:
@@ -118,6 +131,7 @@ def _ready_cell(deployment: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
     update_order="mSu",
     group="apps",
     version="v1",
@@ -138,10 +152,10 @@ KIND = Kind(
     columns=(
         NAME,
         Column("Ready", "string", _ready_cell),
-        Column("Up-to-date", "string", count("status", "updatedReplicas")),
-        Column("Available", "string", count("status", "availableReplicas")),
+        Column("Up-to-date", "string", count_cell("status", "updatedReplicas")),
+        Column("Available", "string", count_cell("status", "availableReplicas")),
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", selector("spec", "selector"), 1),
+        Column("Selector", "string", selector_cell("spec", "selector"), priority=1),
     ),
 )

@@ -1,23 +1,27 @@
-"""DeviceClass. Upstream: pkg/apis/resource/validation/validation.go."""
+"""The DeviceClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/resource/validation/validation.go.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.device_rules import configuration_errors, each_errors, selector_errors
+from kubesim.api.kinds.parts.device_rules import configuration_errors, list_item_errors, selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.types import Object
 
 
-def _validate(class_: Object) -> Sequence[FieldError]:
-    spec = class_.get("spec") or {}
-    wrong = metadata_errors(class_, namespaced=False)
-    wrong += each_errors(spec.get("selectors") or (), "spec.selectors", selector_errors)
-    return wrong + each_errors(spec.get("config") or (), "spec.config", configuration_errors)
+def _validate(device_class: Object) -> Sequence[FieldError]:
+    spec = device_class.get("spec") or {}
+    errs = metadata_errors(device_class, namespaced=False)
+    errs += list_item_errors(spec.get("selectors") or (), "spec.selectors", selector_errors)
+    return errs + list_item_errors(spec.get("config") or (), "spec.config", configuration_errors)
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), metadata changes (m), other fields (S).
     update_order="MmS",
     group="resource.k8s.io",
     version="v1",

@@ -1,4 +1,7 @@
-"""FlowSchema. Upstream: pkg/apis/flowcontrol/validation/validation.go, pkg/apis/flowcontrol/v1/defaults.go."""
+"""The FlowSchema kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/flowcontrol/validation/validation.go, pkg/apis/flowcontrol/v1/defaults.go.
+"""
 
 from collections.abc import Sequence
 
@@ -6,60 +9,64 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at, count
-from kubesim.api.kinds.parts.checks import text_errors
+from kubesim.api.kinds.parts.cells import count_cell, field_cell
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.flow_rules import condition_type_errors, flow_rule_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import changed_spec, get_in, keep_all_but_bare_status, keep_status, without_status
+from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.types import Object
 
 PRECEDENCE_MAX = 10000
-METHODS = ("ByNamespace", "ByUser")
+DISTINGUISHER_METHODS = ("ByNamespace", "ByUser")
 EXEMPT = "exempt"
-FIXED = (EXEMPT, "catch-all")  # mandatory objects, whose specs cannot be changed
-_METHOD = "io.k8s.api.flowcontrol.v1.FlowDistinguisherMethod"
+MANDATORY_SCHEMAS = (EXEMPT, "catch-all")  # their specs cannot be changed
+_DISTINGUISHER_METHOD_TYPE = "io.k8s.api.flowcontrol.v1.FlowDistinguisherMethod"
 
 
 def _default(schema: Object) -> Object:
-    return changed_spec(schema, lambda spec: spec if spec.get("matchingPrecedence") else {**spec, "matchingPrecedence": 1000})
+    return map_spec(schema, lambda spec: spec if spec.get("matchingPrecedence") else {**spec, "matchingPrecedence": 1000})
 
 
 def _validate(schema: Object) -> Sequence[FieldError]:
     spec = schema.get("spec") or {}
-    wrong = metadata_errors(schema, namespaced=False)
-    precedence, at = spec.get("matchingPrecedence", 0), "spec.matchingPrecedence"
+    errs = metadata_errors(schema, namespaced=False)
+    precedence = spec.get("matchingPrecedence", 0)
+    at = "spec.matchingPrecedence"
     if precedence <= 0:
-        wrong.append(field.invalid(at, precedence, "must be a positive value"))
+        errs.append(field.invalid(at, precedence, "must be a positive value"))
     if precedence > PRECEDENCE_MAX:
-        wrong.append(field.invalid(at, precedence, f"must not be greater than {PRECEDENCE_MAX}"))
+        errs.append(field.invalid(at, precedence, f"must not be greater than {PRECEDENCE_MAX}"))
     if precedence == 1 and schema["metadata"].get("name") != EXEMPT:
-        wrong.append(field.invalid(at, precedence, "only the schema named 'exempt' may have matchingPrecedence 1"))
+        errs.append(field.invalid(at, precedence, "only the schema named 'exempt' may have matchingPrecedence 1"))
     method = spec.get("distinguisherMethod")
-    if method is not None and method.get("type") not in METHODS:
-        wrong.append(field.not_supported("spec.distinguisherMethod.type", as_struct(method, _METHOD), METHODS))
+    if method is not None and method.get("type") not in DISTINGUISHER_METHODS:
+        errs.append(
+            field.not_supported("spec.distinguisherMethod.type", as_struct(method, _DISTINGUISHER_METHOD_TYPE), DISTINGUISHER_METHODS)
+        )
     level = get_in(spec, "priorityLevelConfiguration", "name") or ""
-    wrong += text_errors(level, "spec.priorityLevelConfiguration.name", names.check_dns_subdomain) if level else []
+    if level:
+        errs += syntax_errors(level, "spec.priorityLevelConfiguration.name", names.check_dns_subdomain)
     if not level:
-        wrong.append(field.required("spec.priorityLevelConfiguration.name", "must reference a priority level"))
+        errs.append(field.required("spec.priorityLevelConfiguration.name", "must reference a priority level"))
     for index, rule in enumerate(spec.get("rules") or ()):
-        wrong += flow_rule_errors(rule, f"spec.rules[{index}]")
-    return wrong
+        errs += flow_rule_errors(rule, f"spec.rules[{index}]")
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     name, spec = old["metadata"]["name"], new.get("spec") or {}
-    if name not in FIXED or spec == old.get("spec"):
+    if name not in MANDATORY_SCHEMAS or spec == old.get("spec"):
         return metadata_update_errors(new, old)
-    shown = as_struct(spec, "io.k8s.api.flowcontrol.v1.FlowSchemaSpec")
-    return [*metadata_update_errors(new, old), field.invalid("spec", shown, f"spec of '{name}' must equal the fixed value")]
+    error_value = as_struct(spec, "io.k8s.api.flowcontrol.v1.FlowSchemaSpec")
+    return [*metadata_update_errors(new, old), field.invalid("spec", error_value, f"spec of '{name}' must equal the fixed value")]
 
 
 def _method_cell(schema: Object, now_ns: int) -> str:
     return get_in(schema, "spec", "distinguisherMethod", "type") or "<none>"
 
 
-def _missing_cell(schema: Object, now_ns: int) -> str:
+def _missing_priority_level_cell(schema: Object, now_ns: int) -> str:
     for condition in get_in(schema, "status", "conditions") or ():
         if condition.get("type") == "Dangling":
             return str(condition.get("status", ""))
@@ -67,6 +74,7 @@ def _missing_cell(schema: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S), changes to other fields (u).
     update_order="MSu",
     group="flowcontrol.apiserver.k8s.io",
     version="v1",
@@ -78,17 +86,17 @@ KIND = Kind(
     default=_default,
     prepare_create=without_status,
     prepare_update=keep_status,
-    prepare_status=keep_all_but_bare_status,
+    prepare_status=keep_all_but_status_and_reset_metadata,
     validate=_validate,
     validate_update=_validate_update,
     validate_status=condition_type_errors,
     columns=(
         NAME,
-        Column("PriorityLevel", "string", at("spec", "priorityLevelConfiguration", "name")),
-        Column("MatchingPrecedence", "string", count("spec", "matchingPrecedence")),
+        Column("PriorityLevel", "string", field_cell("spec", "priorityLevelConfiguration", "name")),
+        Column("MatchingPrecedence", "string", count_cell("spec", "matchingPrecedence")),
         Column("DistinguisherMethod", "string", _method_cell),
         AGE,
-        Column("MissingPL", "string", _missing_cell),
+        Column("MissingPL", "string", _missing_priority_level_cell),
     ),
     row_order=lambda schema: (get_in(schema, "spec", "matchingPrecedence") or 0, schema["metadata"]["name"]),
 )

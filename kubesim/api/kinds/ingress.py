@@ -1,12 +1,15 @@
-"""Ingress. Upstream: pkg/apis/networking/validation/validation.go, pkg/registry/networking/ingress/strategy.go."""
+"""The Ingress kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/networking/validation/validation.go, pkg/registry/networking/ingress/strategy.go.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at, balancer_addresses
-from kubesim.api.kinds.parts.checks import choice_errors, text_errors
+from kubesim.api.kinds.parts.cells import field_cell, load_balancer_addresses
+from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status, without_status
@@ -22,68 +25,68 @@ NO_RULES = "either `defaultBackend` or `rules` must be specified"
 
 def _validate(ingress: Object) -> Sequence[FieldError]:
     spec = ingress.get("spec") or {}
-    wrong = metadata_errors(ingress)
+    errs = metadata_errors(ingress)
     if not spec.get("rules") and spec.get("defaultBackend") is None:
-        wrong.append(field.invalid("spec", spec.get("rules") or None, NO_RULES))
+        errs.append(field.invalid("spec", spec.get("rules") or None, NO_RULES))
     if spec.get("defaultBackend") is not None:
-        wrong += _backend_errors(spec["defaultBackend"], "spec.defaultBackend")
+        errs += _backend_errors(spec["defaultBackend"], "spec.defaultBackend")
     for index, rule in enumerate(spec.get("rules") or ()):
-        wrong += _rule_errors(rule, f"spec.rules[{index}]")
+        errs += _rule_errors(rule, f"spec.rules[{index}]")
     for index, tls in enumerate(spec.get("tls") or ()):
-        wrong += _tls_errors(tls, f"spec.tls[{index}]")
+        errs += _tls_errors(tls, f"spec.tls[{index}]")
     if spec.get("ingressClassName") is not None:
-        wrong += text_errors(spec["ingressClassName"], "spec.ingressClassName", names.check_dns_subdomain)
-    return wrong
+        errs += syntax_errors(spec["ingressClassName"], "spec.ingressClassName", names.check_dns_subdomain)
+    return errs
 
 
 def _validate_create(ingress: Object) -> Sequence[FieldError]:
-    """The legacy ingress class annotation and ``ingressClassName`` must agree."""
+    """Validate that the legacy ingress class annotation and ``ingressClassName`` agree, if both are set."""
     annotation = (ingress["metadata"].get("annotations") or {}).get(CLASS_ANNOTATION)
-    chosen = get_in(ingress, "spec", "ingressClassName")
-    if annotation is None or chosen is None or annotation == chosen:
+    class_name = get_in(ingress, "spec", "ingressClassName")
+    if annotation is None or class_name is None or annotation == class_name:
         return []
     return [field.invalid(f"annotations.{CLASS_ANNOTATION}", annotation, "must match `ingressClassName` when both are specified")]
 
 
 def _host_errors(host: str, path: str) -> list[FieldError]:
     if "*" in host:
-        return text_errors(host, path, names.check_wildcard_subdomain)
-    return text_errors(host, path, names.check_dns_subdomain)
+        return syntax_errors(host, path, names.check_wildcard_subdomain)
+    return syntax_errors(host, path, names.check_dns_subdomain)
 
 
 def _rule_errors(rule: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     if host := rule.get("host"):
         if names.is_ip(host):
-            wrong.append(field.invalid(f"{path}.host", host, "must be a DNS name, not an IP address"))
-        wrong += _host_errors(host, f"{path}.host")
+            errs.append(field.invalid(f"{path}.host", host, "must be a DNS name, not an IP address"))
+        errs += _host_errors(host, f"{path}.host")
     http = rule.get("http")
     if http is None:
-        return wrong
+        return errs
     if not http.get("paths"):
-        wrong.append(field.required(f"{path}.http.paths"))
+        errs.append(field.required(f"{path}.http.paths"))
     for index, item in enumerate(http.get("paths") or ()):
-        wrong += _path_errors(item, f"{path}.http.paths[{index}]")
-    return wrong
+        errs += _path_errors(item, f"{path}.http.paths[{index}]")
+    return errs
 
 
 def _path_errors(item: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
-    kind, text = item.get("pathType"), item.get("path", "")
-    if kind is None:
+    errs: list[FieldError] = []
+    path_type, text = item.get("pathType"), item.get("path", "")
+    if path_type is None:
         return [field.required(f"{path}.pathType", "pathType must be specified")]
-    if kind in ("Exact", "Prefix"):
+    if path_type in ("Exact", "Prefix"):
         if not text.startswith("/"):
-            wrong.append(field.invalid(f"{path}.path", text, "must be an absolute path"))
+            errs.append(field.invalid(f"{path}.path", text, "must be an absolute path"))
         if text:
-            wrong += [field.invalid(f"{path}.path", text, f"must not contain '{bad}'") for bad in _BAD_SEQUENCES if bad in text]
-            wrong += [field.invalid(f"{path}.path", text, f"cannot end with '{bad}'") for bad in _BAD_SUFFIXES if text.endswith(bad)]
-    elif kind == "ImplementationSpecific":
+            errs += [field.invalid(f"{path}.path", text, f"must not contain '{bad}'") for bad in _BAD_SEQUENCES if bad in text]
+            errs += [field.invalid(f"{path}.path", text, f"cannot end with '{bad}'") for bad in _BAD_SUFFIXES if text.endswith(bad)]
+    elif path_type == "ImplementationSpecific":
         if text and not text.startswith("/"):
-            wrong.append(field.invalid(f"{path}.path", text, "must be an absolute path"))
+            errs.append(field.invalid(f"{path}.path", text, "must be an absolute path"))
     else:
-        wrong += choice_errors(kind, f"{path}.pathType", PATH_TYPES)
-    return wrong + _backend_errors(item.get("backend") or {}, f"{path}.backend")
+        errs += enum_errors(path_type, f"{path}.pathType", PATH_TYPES)
+    return errs + _backend_errors(item.get("backend") or {}, f"{path}.backend")
 
 
 def _backend_errors(backend: Object, path: str) -> list[FieldError]:
@@ -94,71 +97,73 @@ def _backend_errors(backend: Object, path: str) -> list[FieldError]:
         return _reference_errors(resource, f"{path}.resource")
     if service is None:
         return [field.invalid(path, "", "resource or service backend is required")]
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     name = service.get("name", "")
     if not name:
-        wrong.append(field.required(f"{path}.service.name"))
+        errs.append(field.required(f"{path}.service.name"))
     else:
-        wrong += text_errors(name, f"{path}.service.name", names.check_dns_label)
+        errs += syntax_errors(name, f"{path}.service.name", names.check_dns_label)
     port = service.get("port") or {}
     if port.get("name") and port.get("number"):
-        wrong.append(field.invalid(path, "", "cannot set both port name & port number"))
+        errs.append(field.invalid(path, "", "cannot set both port name & port number"))
     elif port.get("name"):
-        wrong += text_errors(port["name"], f"{path}.service.port.name", names.check_port_name)
+        errs += syntax_errors(port["name"], f"{path}.service.port.name", names.check_port_name)
     elif port.get("number"):
-        found = names.check_port_number(port["number"])
-        wrong += [field.invalid(f"{path}.service.port.number", port["number"], message) for message in found]
+        messages = names.check_port_number(port["number"])
+        errs += [field.invalid(f"{path}.service.port.number", port["number"], message) for message in messages]
     else:
-        wrong.append(field.required(path, "port name or number is required"))
-    return wrong
+        errs.append(field.required(path, "port name or number is required"))
+    return errs
 
 
 def _reference_errors(reference: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     if reference.get("apiGroup"):
-        wrong += text_errors(reference["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
+        errs += syntax_errors(reference["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
     for name in ("kind", "name"):
         if not reference.get(name):
-            wrong.append(field.required(f"{path}.{name}"))
+            errs.append(field.required(f"{path}.{name}"))
         else:
-            wrong += text_errors(reference[name], f"{path}.{name}", names.check_path_segment)
-    return wrong
+            errs += syntax_errors(reference[name], f"{path}.{name}", names.check_path_segment)
+    return errs
 
 
 def _tls_errors(tls: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     for index, host in enumerate(tls.get("hosts") or ()):
-        wrong += _host_errors(host, f"{path}.hosts[{index}]")
+        errs += _host_errors(host, f"{path}.hosts[{index}]")
     if tls.get("secretName"):
-        wrong += text_errors(tls["secretName"], f"{path}.secretName", names.check_dns_subdomain)
-    return wrong
+        errs += syntax_errors(tls["secretName"], f"{path}.secretName", names.check_dns_subdomain)
+    return errs
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = list(metadata_update_errors(new, old))
+    errs = list(metadata_update_errors(new, old))
     for index, entry in enumerate(get_in(new, "status", "loadBalancer", "ingress") or ()):
         path = f"status.loadBalancer.ingress[{index}]"
         if entry.get("ip"):
-            wrong += text_errors(entry["ip"], f"{path}.ip", names.check_ip)
+            errs += syntax_errors(entry["ip"], f"{path}.ip", names.check_ip)
         if entry.get("hostname"):
-            wrong += text_errors(entry["hostname"], f"{path}.hostname", names.check_dns_subdomain)
+            errs += syntax_errors(entry["hostname"], f"{path}.hostname", names.check_dns_subdomain)
             if names.is_ip(entry["hostname"]):
-                wrong.append(field.invalid(f"{path}.hostname", entry["hostname"], "must be a DNS name, not an IP address"))
-    return wrong
+                errs.append(field.invalid(f"{path}.hostname", entry["hostname"], "must be a DNS name, not an IP address"))
+    return errs
 
 
 def _hosts_cell(ingress: Object, now_ns: int) -> str:
-    """The first three hosts and a count of the remaining rules, including those without a host."""
+    """Format the first three hosts and a count of the remaining rules, including those without a host."""
     rules = get_in(ingress, "spec", "rules") or ()
-    named = [index for index, rule in enumerate(rules) if rule.get("host")][:HOSTS_SHOWN_MAX]
-    if not named:
+    indexes_with_host = [index for index, rule in enumerate(rules) if rule.get("host")][:HOSTS_SHOWN_MAX]
+    if not indexes_with_host:
         return "*"
-    has_more = len(named) == HOSTS_SHOWN_MAX and named[-1] + 1 < len(rules)
-    return ",".join(rules[index]["host"] for index in named) + (f" + {len(rules) - HOSTS_SHOWN_MAX} more..." if has_more else "")
+    has_more = len(indexes_with_host) == HOSTS_SHOWN_MAX and indexes_with_host[-1] + 1 < len(rules)
+    return ",".join(rules[index]["host"] for index in indexes_with_host) + (
+        f" + {len(rules) - HOSTS_SHOWN_MAX} more..." if has_more else ""
+    )
 
 
 def _address_cell(ingress: Object, now_ns: int) -> str:
-    return ",".join(balancer_addresses(ingress))
+    return ",".join(load_balancer_addresses(ingress))
 
 
 def _ports_cell(ingress: Object, now_ns: int) -> str:
@@ -166,6 +171,7 @@ def _ports_cell(ingress: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), metadata (M), other fields (S), changes to other fields (u).
     update_order="mMSu",
     group="networking.k8s.io",
     version="v1",
@@ -183,7 +189,7 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Class", "string", at("spec", "ingressClassName", missing="<none>")),
+        Column("Class", "string", field_cell("spec", "ingressClassName", missing="<none>")),
         Column("Hosts", "string", _hosts_cell),
         Column("Address", "string", _address_cell),
         Column("Ports", "string", _ports_cell),

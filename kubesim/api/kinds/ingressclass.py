@@ -1,12 +1,15 @@
-"""IngressClass. Upstream: pkg/apis/networking/validation/validation.go, pkg/apis/networking/v1/defaults.go."""
+"""The IngressClass kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/networking/validation/validation.go, pkg/apis/networking/v1/defaults.go.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at
-from kubesim.api.kinds.parts.checks import choice_errors, domain_path_errors, required_text_errors, text_errors
+from kubesim.api.kinds.parts.cells import field_cell
+from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, fill, get_in
@@ -17,41 +20,41 @@ CONTROLLER_SIZE_MAX = 250
 DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 
 
-def _default(class_: Object) -> Object:
-    return change(class_, "spec", lambda spec: change(spec, "parameters", lambda given: fill(given, {"scope": "Cluster"})))
+def _default(ingress_class: Object) -> Object:
+    return change(ingress_class, "spec", lambda spec: change(spec, "parameters", lambda parameters: fill(parameters, {"scope": "Cluster"})))
 
 
-def _validate(class_: Object) -> Sequence[FieldError]:
-    spec = class_.get("spec") or {}
-    wrong = metadata_errors(class_, namespaced=False)
+def _validate(ingress_class: Object) -> Sequence[FieldError]:
+    spec = ingress_class.get("spec") or {}
+    errs = metadata_errors(ingress_class, namespaced=False)
     controller = spec.get("controller", "")
     if len(controller) > CONTROLLER_SIZE_MAX:
-        wrong.append(field.too_long("spec.controller", CONTROLLER_SIZE_MAX))
-    wrong += domain_path_errors(controller, "spec.controller")
+        errs.append(field.too_long("spec.controller", CONTROLLER_SIZE_MAX))
+    errs += domain_path_errors(controller, "spec.controller")
     if spec.get("parameters") is not None:
-        wrong += _parameter_errors(spec["parameters"], "spec.parameters")
-    return wrong
+        errs += _parameter_errors(spec["parameters"], "spec.parameters")
+    return errs
 
 
-def _parameter_errors(given: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
-    if given.get("apiGroup"):
-        wrong += text_errors(given["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
+def _parameter_errors(parameters: Object, path: str) -> list[FieldError]:
+    errs: list[FieldError] = []
+    if parameters.get("apiGroup"):
+        errs += syntax_errors(parameters["apiGroup"], f"{path}.apiGroup", names.check_dns_subdomain)
     for name in ("kind", "name"):
-        if not given.get(name):
-            wrong.append(field.required(f"{path}.{name}", f"{name} is required"))
+        if not parameters.get(name):
+            errs.append(field.required(f"{path}.{name}", f"{name} is required"))
         else:
-            wrong += text_errors(given[name], f"{path}.{name}", names.check_path_segment)
-    scope, namespace = given.get("scope"), given.get("namespace")
-    wrong += choice_errors(scope, f"{path}.scope", ("Cluster", "Namespace"), is_required=True)
+            errs += syntax_errors(parameters[name], f"{path}.{name}", names.check_path_segment)
+    scope, namespace = parameters.get("scope"), parameters.get("namespace")
+    errs += enum_errors(scope, f"{path}.scope", ("Cluster", "Namespace"), is_required=True)
     if scope == "Namespace":
         if not namespace:
-            wrong.append(field.required(f"{path}.namespace", "`parameters.scope` is set to 'Namespace'"))
+            errs.append(field.required(f"{path}.namespace", "`parameters.scope` is set to 'Namespace'"))
         else:
-            wrong += required_text_errors(namespace, f"{path}.namespace", names.check_dns_label)
+            errs += required_syntax_errors(namespace, f"{path}.namespace", names.check_dns_label)
     elif scope == "Cluster" and namespace is not None:
-        wrong.append(field.forbidden(f"{path}.namespace", "`parameters.scope` is set to 'Cluster'"))
-    return wrong
+        errs.append(field.forbidden(f"{path}.namespace", "`parameters.scope` is set to 'Cluster'"))
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
@@ -59,20 +62,21 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     return [*metadata_update_errors(new, old), *immutable_errors(after, before, "spec.controller")]
 
 
-def _name_cell(class_: Object, now_ns: int) -> str:
-    name: str = class_["metadata"]["name"]
-    return f"{name} (default)" if annotations_of(class_).get(DEFAULT_ANNOTATION) == "true" else name
+def _name_cell(ingress_class: Object, now_ns: int) -> str:
+    name: str = ingress_class["metadata"]["name"]
+    return f"{name} (default)" if annotations_of(ingress_class).get(DEFAULT_ANNOTATION) == "true" else name
 
 
-def _parameters_cell(class_: Object, now_ns: int) -> str:
-    given = get_in(class_, "spec", "parameters")
-    if not given:
+def _parameters_cell(ingress_class: Object, now_ns: int) -> str:
+    parameters = get_in(ingress_class, "spec", "parameters")
+    if not parameters:
         return "<none>"
-    kind = f"{given['kind']}.{given['apiGroup']}" if given.get("apiGroup") else given.get("kind", "")
-    return f"{kind}/{given.get('name', '')}"
+    kind = f"{parameters['kind']}.{parameters['apiGroup']}" if parameters.get("apiGroup") else parameters.get("kind", "")
+    return f"{kind}/{parameters.get('name', '')}"
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
     update_order="muMS",
     group="networking.k8s.io",
     version="v1",
@@ -85,7 +89,7 @@ KIND = Kind(
     validate_update=_validate_update,
     columns=(
         NAME._replace(cell=_name_cell),
-        Column("Controller", "string", at("spec", "controller")),
+        Column("Controller", "string", field_cell("spec", "controller")),
         Column("Parameters", "string", _parameters_cell),
         AGE,
     ),

@@ -1,4 +1,6 @@
-"""Job. The apiserver generates its selector and labels from its UID.
+"""The Job kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+The apiserver generates a Job's selector and Pod labels from its name and UID.
 
 Upstream: pkg/registry/batch/job/strategy.go.
 """
@@ -10,12 +12,12 @@ from kubesim.api.conditions import is_true
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import POD_SPEC, as_struct
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import SECOND_NS, TEMPLATE_COLUMNS, selector
+from kubesim.api.kinds.parts.cells import SECOND_NS, TEMPLATE_COLUMNS, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.job_spec import INDEXED, SUCCESS_POLICY, default_job_spec, job_selector_errors, job_spec_errors
 from kubesim.api.kinds.parts.job_status import job_status_errors
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import changed_spec, empty_status, get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import empty_status, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.table import human_duration
 from kubesim.api.kinds.parts.workload import selector_matches_template_errors
 from kubesim.kernel.time import parse_time
@@ -25,11 +27,11 @@ CONTROLLER_UID, JOB_NAME = "batch.kubernetes.io/controller-uid", "batch.kubernet
 
 
 def _default(job: Object) -> Object:
-    filled = changed_spec(job, default_job_spec)
-    labels = get_in(filled, "spec", "template", "metadata", "labels")
-    if labels and not filled["metadata"].get("labels"):
-        return {**filled, "metadata": {**filled["metadata"], "labels": labels}}
-    return filled
+    defaulted = map_spec(job, default_job_spec)
+    labels = get_in(defaulted, "spec", "template", "metadata", "labels")
+    if labels and not defaulted["metadata"].get("labels"):
+        return {**defaulted, "metadata": {**defaulted["metadata"], "labels": labels}}
+    return defaulted
 
 
 def _prepare_create(job: Object) -> Object:
@@ -43,24 +45,28 @@ def _with_selector(job: Object) -> Object:
     spec = job["spec"]
     template = spec.get("template") or {}
     metadata = template.get("metadata") or {}
-    own = _own_labels(job)
-    labels = {**(metadata.get("labels") or {}), **{key: value for key, value in own.items() if key not in (metadata.get("labels") or ())}}
+    generated = _generated_labels(job)
+    labels = {
+        **(metadata.get("labels") or {}),
+        **{key: value for key, value in generated.items() if key not in (metadata.get("labels") or ())},
+    }
     selector_ = spec.get("selector") or {}
-    matched = {CONTROLLER_UID: own[CONTROLLER_UID], **(selector_.get("matchLabels") or {})}
-    given = job["metadata"].get("labels")
-    if not given or given is metadata.get("labels"):  # defaulted: upstream's default shares the map with the template
+    match_labels = {CONTROLLER_UID: generated[CONTROLLER_UID], **(selector_.get("matchLabels") or {})}
+    job_labels = job["metadata"].get("labels")
+    # Upstream defaults a Job's labels to the same map as the template's, so they get the generated labels too.
+    if not job_labels or job_labels is metadata.get("labels"):
         job = {**job, "metadata": {**job["metadata"], "labels": labels}}
     return {
         **job,
         "spec": {
             **spec,
-            "selector": {**selector_, "matchLabels": matched},
+            "selector": {**selector_, "matchLabels": match_labels},
             "template": {**template, "metadata": {**metadata, "labels": labels}},
         },
     }
 
 
-def _own_labels(job: Object) -> dict[str, str]:
+def _generated_labels(job: Object) -> dict[str, str]:
     uid, name = job["metadata"].get("uid", ""), job["metadata"].get("name", "")
     return {"controller-uid": uid, "job-name": name, CONTROLLER_UID: uid, JOB_NAME: name}
 
@@ -74,22 +80,22 @@ def _without_shared_labels(job: Object) -> Object:
 
 
 def _generated_selector_errors(job: Object) -> list[FieldError]:
-    """Errors for labels or a selector that differ from the generated ones."""
+    """Return errors for labels or a selector that differ from the generated ones."""
     spec = job["spec"]
     if spec.get("manualSelector") or spec.get("selector") is None:
         return []
-    own = _own_labels(job)
+    generated = _generated_labels(job)
     labels = get_in(spec, "template", "metadata", "labels") or {}
-    wrong: list[FieldError] = []
-    for key, value in own.items():
+    errs: list[FieldError] = []
+    for key, value in generated.items():
         path = f"spec.template.metadata.labels[{key}]"
         if key not in labels:
-            wrong.append(field.required(path, f"must be '{value}'"))
+            errs.append(field.required(path, f"must be '{value}'"))
         elif labels[key] != value:
-            wrong.append(field.invalid(path, dict(sorted(labels.items())), f"must be '{value}'"))
-    if not _selects(spec["selector"], own):
-        wrong.append(field.invalid("spec.selector", spec["selector"], "`selector` not auto-generated"))
-    return wrong
+            errs.append(field.invalid(path, dict(sorted(labels.items())), f"must be '{value}'"))
+    if not _selects(spec["selector"], generated):
+        errs.append(field.invalid("spec.selector", spec["selector"], "`selector` not auto-generated"))
+    return errs
 
 
 def _selects(selector_: Object, labels: dict[str, str]) -> bool:
@@ -100,7 +106,7 @@ def _selects(selector_: Object, labels: dict[str, str]) -> bool:
 
 
 def _hostname_errors(job: Object) -> list[FieldError]:
-    """The name of an Indexed Job must give valid Pod hostnames."""
+    """Validate that the name of an Indexed Job gives valid Pod hostnames."""
     name, completions = job["metadata"].get("name", ""), job["spec"].get("completions") or 0
     longest = f"{name}-{completions - 1}"
     if job["spec"].get("completionMode") != INDEXED or completions <= 0 or not names.check_dns_label(longest):
@@ -109,30 +115,31 @@ def _hostname_errors(job: Object) -> list[FieldError]:
 
 
 def _validate(job: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(_without_shared_labels(job)) + _generated_selector_errors(job)
-    return wrong + _spec_errors(job["spec"]) + _hostname_errors(job)
+    errs = metadata_errors(_without_shared_labels(job)) + _generated_selector_errors(job)
+    return errs + _spec_errors(job["spec"]) + _hostname_errors(job)
 
 
 def _spec_errors(spec: Object) -> list[FieldError]:
-    wrong, at = job_spec_errors(spec, "spec"), job_selector_errors(spec, "spec")
-    return wrong + (at or selector_matches_template_errors(spec.get("selector"), spec.get("template") or {}, "spec.template"))
+    errs = job_spec_errors(spec, "spec")
+    selector_errs = job_selector_errors(spec, "spec")
+    return errs + (selector_errs or selector_matches_template_errors(spec.get("selector"), spec.get("template") or {}, "spec.template"))
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     after, before = new["spec"], old["spec"]
     if after is before:
-        return wrong
-    wrong += _spec_errors(after)  # ValidateJobSpecUpdate validates the whole spec again
-    wrong += _completions_errors(after, before)
-    wrong += immutable_errors(after.get("selector"), before.get("selector"), "spec.selector")
-    wrong += _template_update_errors(new, old)
-    for name, struct in _FIXED.items():
-        wrong += immutable_errors(after.get(name), before.get(name), f"spec.{name}", struct)
-    return wrong
+        return errs
+    errs += _spec_errors(after)  # ValidateJobSpecUpdate validates the whole spec again
+    errs += _completions_errors(after, before)
+    errs += immutable_errors(after.get("selector"), before.get("selector"), "spec.selector")
+    errs += _template_update_errors(new, old)
+    for name, struct in _IMMUTABLE_FIELDS.items():
+        errs += immutable_errors(after.get(name), before.get(name), f"spec.{name}", struct)
+    return errs
 
 
-_FIXED = {
+_IMMUTABLE_FIELDS = {  # spec field -> the Go type as which an error prints its value, if it is a struct
     "completionMode": "",
     "podFailurePolicy": "io.k8s.api.batch.v1.PodFailurePolicy",
     "backoffLimitPerIndex": "",
@@ -146,8 +153,9 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 def _completions_errors(after: Object, before: Object) -> list[FieldError]:
-    """An Indexed Job's ``completions`` can change only together with ``parallelism``."""
-    count, path = after.get("completions"), "spec.completions"
+    """Validate a change of ``completions``, which only an Indexed Job allows, and only together with ``parallelism``."""
+    count = after.get("completions")
+    path = "spec.completions"
     if after.get("completionMode") != INDEXED:
         return immutable_errors(count, before.get("completions"), path)
     if count is None or count == before.get("completions") or count == after.get("parallelism"):
@@ -155,41 +163,41 @@ def _completions_errors(after: Object, before: Object) -> list[FieldError]:
     return [field.invalid(path, count, "can only be modified in tandem with spec.parallelism")]
 
 
-_PLACEMENT = ("nodeSelector", "tolerations", "schedulingGates")
+_SCHEDULING_FIELDS = ("nodeSelector", "tolerations", "schedulingGates")
 
 
 def _template_update_errors(new: Object, old: Object) -> list[FieldError]:
-    """The template is immutable, except for scheduling directives and resources while the Job is suspended without Pods."""
+    """Reject template changes, except to scheduling directives and resources while the Job is suspended without Pods."""
     after, before = new["spec"].get("template") or {}, old["spec"].get("template") or {}
     if after is before or after == before:
         return []
     status = old.get("status") or {}
-    has_rested = not status.get("startTime") or is_true(old, "Suspended")
-    if not old["spec"].get("suspend") or not has_rested or status.get("active"):
+    is_stopped = not status.get("startTime") or is_true(old, "Suspended")
+    if not old["spec"].get("suspend") or not is_stopped or status.get("active"):
         metadata, spec = after.get("metadata") or {}, after.get("spec") or {}
-        shown = {**{key: metadata[key] for key in ("labels", "annotations") if metadata.get(key)}, "Spec": as_struct(spec, POD_SPEC)}
-        return [field.invalid("spec.template", shown, IMMUTABLE)]
+        error_value = {**{key: metadata[key] for key in ("labels", "annotations") if metadata.get(key)}, "Spec": as_struct(spec, POD_SPEC)}
+        return [field.invalid("spec.template", error_value, IMMUTABLE)]
     spec = after.get("spec") or {}
-    if _fixed_part(spec) == _fixed_part(before.get("spec") or {}):
+    if _immutable_part(spec) == _immutable_part(before.get("spec") or {}):
         return []
     return [field.invalid("spec.template.spec", as_struct(spec, POD_SPEC), IMMUTABLE)]
 
 
-def _fixed_part(spec: Object) -> Object:
-    """The part of a Pod spec that is immutable even in a suspended Job."""
-    kept = {name: value for name, value in spec.items() if name not in _PLACEMENT}
-    kept["affinity"] = {name: value for name, value in (spec.get("affinity") or {}).items() if name != "nodeAffinity"}
+def _immutable_part(spec: Object) -> Object:
+    """Return the part of a Pod spec that is immutable even in a suspended Job."""
+    immutable_fields = {name: value for name, value in spec.items() if name not in _SCHEDULING_FIELDS}
+    immutable_fields["affinity"] = {name: value for name, value in (spec.get("affinity") or {}).items() if name != "nodeAffinity"}
     for name in ("containers", "initContainers"):
-        kept[name] = [{**container, "resources": None} for container in spec.get(name) or ()]
-    return kept
+        immutable_fields[name] = [{**container, "resources": None} for container in spec.get(name) or ()]
+    return immutable_fields
 
 
 def _status_cell(job: Object, now_ns: int) -> str:
-    """The Status column: the first true condition. A Job being deleted shows Terminating unless it has finished."""
+    """Return the first condition that is true, or Running. An unfinished Job that is being deleted shows Terminating."""
     if job["metadata"].get("deletionTimestamp") and not is_true(job, "Complete") and not is_true(job, "Failed"):
         return "Terminating"
-    words = ("Complete", "Failed", "Suspended", "FailureTarget", "SuccessCriteriaMet")
-    return next((word for word in words if is_true(job, word)), "Running")
+    condition_types = ("Complete", "Failed", "Suspended", "FailureTarget", "SuccessCriteriaMet")
+    return next((condition_type for condition_type in condition_types if is_true(job, condition_type)), "Running")
 
 
 def _completions_cell(job: Object, now_ns: int) -> str:
@@ -229,7 +237,7 @@ KIND = Kind(
         Column("Duration", "string", _duration_cell),
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", selector("spec", "selector"), 1),
+        Column("Selector", "string", selector_cell("spec", "selector"), priority=1),
     ),
     selectable_fields={"status.successful": lambda job: str(get_in(job, "status", "succeeded") or 0)},
 )

@@ -1,4 +1,4 @@
-"""Lease.
+"""The Lease kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
 
 Upstream: pkg/apis/coordination/validation/validation.go.
 """
@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at
+from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, not_negative_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.types import Object
 
 
-def _dropped(lease: Object) -> Object:
-    """The lease without the fields of coordinated leader election, whose feature gate is off."""
+def _drop_disabled_fields(lease: Object) -> Object:
+    """Remove the fields of coordinated leader election, whose feature gate is off."""
     spec = lease.get("spec") or {}
     if "strategy" not in spec and "preferredHolder" not in spec:
         return lease
@@ -23,14 +23,14 @@ def _dropped(lease: Object) -> Object:
 
 
 def _spec_errors(spec: Object) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     duration = spec.get("leaseDurationSeconds")
     if duration is not None and duration <= 0:
-        wrong.append(field.invalid("spec.leaseDurationSeconds", duration, "must be greater than 0"))
-    wrong += not_negative_errors(spec.get("leaseTransitions"), "spec.leaseTransitions")
+        errs.append(field.invalid("spec.leaseDurationSeconds", duration, "must be greater than 0"))
+    errs += negative_value_errors(spec.get("leaseTransitions"), "spec.leaseTransitions")
     if spec.get("preferredHolder") and not spec.get("strategy"):
-        wrong.append(field.forbidden("spec.preferredHolder", "may only be specified if `strategy` is defined"))
-    return wrong
+        errs.append(field.forbidden("spec.preferredHolder", "may only be specified if `strategy` is defined"))
+    return errs
 
 
 def _validate(lease: Object) -> Sequence[FieldError]:
@@ -42,17 +42,18 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
     update_order="mSu",
     group="coordination.k8s.io",
     version="v1",
     kind="Lease",
     plural="leases",
     schema="io.k8s.api.coordination.v1.Lease",
-    prepare_create=_dropped,
-    prepare_update=lambda new, old: _dropped(new),
+    prepare_create=_drop_disabled_fields,
+    prepare_update=lambda new, old: _drop_disabled_fields(new),
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("Holder", "string", at("spec", "holderIdentity")), AGE),
+    columns=(NAME, Column("Holder", "string", field_cell("spec", "holderIdentity")), AGE),
     has_generation=False,
     allow_create_on_update=True,
     allow_unconditional_update=False,

@@ -1,25 +1,30 @@
-"""LimitRange. Upstream: SetDefaults_LimitRangeItem in pkg/apis/core/v1/defaults.go, ValidateLimitRange."""
+"""The LimitRange kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: SetDefaults_LimitRangeItem in pkg/apis/core/v1/defaults.go, ValidateLimitRange.
+"""
 
 from collections.abc import Mapping, Sequence
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.checks import text_errors
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.resource_validation import container_name_errors, may_overcommit, resource_name_errors
-from kubesim.api.kinds.parts.shape import change, change_each, changed_spec, fill
+from kubesim.api.kinds.parts.resource_validation import container_resource_name_errors, may_overcommit, resource_name_errors
+from kubesim.api.kinds.parts.shape import change, change_each, fill, map_spec
 from kubesim.types import Object
 
-CONTAINER, POD, CLAIM = "Container", "Pod", "PersistentVolumeClaim"
-_AMOUNTS = ("max", "min", "default", "defaultRequest", "maxLimitRequestRatio")
+CONTAINER = "Container"
+POD = "Pod"
+CLAIM = "PersistentVolumeClaim"
+_AMOUNT_FIELDS = ("max", "min", "default", "defaultRequest", "maxLimitRequestRatio")
 
 
 def _default_item(item: Object) -> Object:
-    """Limits default to the maximum, requests to the limits and then to the minimum."""
-    for name in _AMOUNTS:
+    """Default a container's limits to the maximum, and its requests to the limits or else to the minimum."""
+    for name in _AMOUNT_FIELDS:
         item = change(item, name, canonical_amounts)
     if item.get("type") != CONTAINER:
         return item
@@ -30,50 +35,52 @@ def _default_item(item: Object) -> Object:
 
 
 def _default(limit_range: Object) -> Object:
-    return changed_spec(limit_range, lambda spec: change_each(spec, "limits", _default_item))
+    return map_spec(limit_range, lambda spec: change_each(spec, "limits", _default_item))
 
 
-def _compare_errors(name: str, item: Object, path: str) -> list[FieldError]:
-    """The amounts of one resource in order: min <= default request <= default <= max."""
-    low, request, limit, high = (_of(item, kind, name) for kind in ("min", "defaultRequest", "default", "max"))
-    pairs = (
-        (low, high, f"min[{name}]", low, "min value {} is greater than max value {}"),
-        (low, request, f"defaultRequest[{name}]", request, "min value {} is greater than default request value {}"),
-        (request, high, f"defaultRequest[{name}]", request, "default request value {} is greater than max value {}"),
+def _ordering_errors(name: str, item: Object, path: str) -> list[FieldError]:
+    """Validate that the amounts of one resource satisfy min <= default request <= default <= max."""
+    minimum, request, limit, maximum = (
+        _amount_of(item, amount_field, name) for amount_field in ("min", "defaultRequest", "default", "max")
+    )
+    comparisons = (  # smaller amount, larger amount, field of the error, value in the error, message
+        (minimum, maximum, f"min[{name}]", minimum, "min value {} is greater than max value {}"),
+        (minimum, request, f"defaultRequest[{name}]", request, "min value {} is greater than default request value {}"),
+        (request, maximum, f"defaultRequest[{name}]", request, "default request value {} is greater than max value {}"),
         (request, limit, f"defaultRequest[{name}]", request, "default request value {} is greater than default limit value {}"),
-        (low, limit, f"default[{name}]", low, "min value {} is greater than default value {}"),
-        (limit, high, f"default[{name}]", high, "default value {} is greater than max value {}"),
+        (minimum, limit, f"default[{name}]", minimum, "min value {} is greater than default value {}"),
+        (limit, maximum, f"default[{name}]", maximum, "default value {} is greater than max value {}"),
     )
     return [
-        field.invalid(f"{path}.{where}", shown, detail.format(small, large))
-        for small, large, where, shown, detail in pairs
+        field.invalid(f"{path}.{error_field}", error_value, detail.format(small, large))
+        for small, large, error_field, error_value, detail in comparisons
         if small is not None and large is not None and quantity.compare(small, large) > 0
     ]
 
 
-def _of(item: Object, kind: str, name: str) -> str | None:
-    found: str | None = (item.get(kind) or {}).get(name)
-    return found
+def _amount_of(item: Object, amount_field: str, name: str) -> str | None:
+    amount: str | None = (item.get(amount_field) or {}).get(name)
+    return amount
 
 
 def _ratio_errors(name: str, item: Object, path: str) -> list[FieldError]:
-    """``maxLimitRequestRatio`` must be at least 1 and at most max / min."""
-    ratio, low, high = (_of(item, kind, name) for kind in ("maxLimitRequestRatio", "min", "max"))
+    """Validate that ``maxLimitRequestRatio`` is at least 1 and at most max / min."""
+    ratio, minimum, maximum = (_amount_of(item, amount_field, name) for amount_field in ("maxLimitRequestRatio", "min", "max"))
     at = f"{path}.maxLimitRequestRatio[{name}]"
     if ratio is None:
         return []
-    wrong = [field.invalid(at, ratio, f"ratio {ratio} is less than 1")] if quantity.compare(ratio, "1") < 0 else []
-    if low is None or high is None or quantity.compare(low, "0") <= 0:
-        return wrong
-    ratio_max = quantity.milli_value(high) / quantity.milli_value(low)
+    errs = [field.invalid(at, ratio, f"ratio {ratio} is less than 1")] if quantity.compare(ratio, "1") < 0 else []
+    if minimum is None or maximum is None or quantity.compare(minimum, "0") <= 0:
+        return errs
+    ratio_max = quantity.milli_value(maximum) / quantity.milli_value(minimum)
     if quantity.milli_value(ratio) / 1000 > ratio_max:
-        wrong.append(field.invalid(at, ratio, f"ratio {ratio} is greater than max/min = {ratio_max:f}"))
-    return wrong
+        errs.append(field.invalid(at, ratio, f"ratio {ratio} is greater than max/min = {ratio_max:f}"))
+    return errs
 
 
-def _equal_errors(name: str, item: Object, path: str) -> list[FieldError]:
-    """For a resource that cannot be overcommitted, the default request must equal the default limit."""
-    limit, request = _of(item, "default", name), _of(item, "defaultRequest", name)
+def _overcommit_errors(name: str, item: Object, path: str) -> list[FieldError]:
+    """Validate that the default request equals the default limit, for a resource that cannot be overcommitted."""
+    limit, request = _amount_of(item, "default", name), _amount_of(item, "defaultRequest", name)
     if may_overcommit(name) or limit is None or request is None or quantity.compare(limit, request) == 0:
         return []
     detail = f"default value {limit} must equal to defaultRequest value {request} in {name}"
@@ -81,46 +88,53 @@ def _equal_errors(name: str, item: Object, path: str) -> list[FieldError]:
 
 
 def _item_errors(item: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     type_ = item.get("type")
-    check = container_name_errors if type_ in (POD, CONTAINER) else resource_name_errors
-    for kind in _AMOUNTS:
-        amounts: Mapping[str, str] = item.get(kind) or {}
-        if kind == "maxLimitRequestRatio" and type_ == CLAIM and not (_of(item, "min", "storage") or _of(item, "max", "storage")):
+    check = container_resource_name_errors if type_ in (POD, CONTAINER) else resource_name_errors
+    for amount_field in _AMOUNT_FIELDS:
+        amounts: Mapping[str, str] = item.get(amount_field) or {}
+        if (
+            amount_field == "maxLimitRequestRatio"
+            and type_ == CLAIM
+            and not (_amount_of(item, "min", "storage") or _amount_of(item, "max", "storage"))
+        ):
             detail = "either minimum or maximum storage value is required, but neither was provided"
-            wrong.append(field.required(f"{path}.limits", detail))
-        if type_ == POD and kind in ("default", "defaultRequest"):
-            wrong += [field.forbidden(f"{path}.{kind}", "may not be specified when `type` is 'Pod'")] if amounts else []
+            errs.append(field.required(f"{path}.limits", detail))
+        if type_ == POD and amount_field in ("default", "defaultRequest"):
+            if amounts:
+                errs.append(field.forbidden(f"{path}.{amount_field}", "may not be specified when `type` is 'Pod'"))
             continue
         for name in sorted(amounts):
-            wrong += check(name, f"{path}.{kind}[{name}]")
-    for name in sorted({name for kind in _AMOUNTS for name in item.get(kind) or {}}):
-        wrong += _compare_errors(name, item, path) + _ratio_errors(name, item, path) + _equal_errors(name, item, path)
-    return wrong
+            errs += check(name, f"{path}.{amount_field}[{name}]")
+    for name in sorted({name for amount_field in _AMOUNT_FIELDS for name in item.get(amount_field) or {}}):
+        errs += _ordering_errors(name, item, path) + _ratio_errors(name, item, path) + _overcommit_errors(name, item, path)
+    return errs
 
 
 def _type_errors(type_: str, path: str) -> list[FieldError]:
-    """The limit type must be Pod, Container, PersistentVolumeClaim or a domain-qualified name."""
-    wrong = text_errors(type_, path, names.check_qualified_name)
-    if not wrong and "/" not in type_ and type_ not in (POD, CONTAINER, CLAIM):
-        wrong.append(field.invalid(path, type_, "must be a standard limit type or fully qualified"))
-    return wrong
+    """Validate that the limit type is Pod, Container, PersistentVolumeClaim or a domain-qualified name."""
+    errs = syntax_errors(type_, path, names.check_qualified_name)
+    if not errs and "/" not in type_ and type_ not in (POD, CONTAINER, CLAIM):
+        errs.append(field.invalid(path, type_, "must be a standard limit type or fully qualified"))
+    return errs
 
 
 def _validate(limit_range: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(limit_range)
+    errs = metadata_errors(limit_range)
     seen: set[str] = set()
     for index, item in enumerate((limit_range.get("spec") or {}).get("limits") or ()):
-        at, type_ = f"spec.limits[{index}]", item.get("type", "")
-        wrong += _type_errors(type_, f"{at}.type")
+        at = f"spec.limits[{index}]"
+        type_ = item.get("type", "")
+        errs += _type_errors(type_, f"{at}.type")
         if type_ in seen:
-            wrong.append(field.duplicate(f"{at}.type", type_))
+            errs.append(field.duplicate(f"{at}.type", type_))
         seen.add(type_)
-        wrong += _item_errors(item, at)
-    return wrong
+        errs += _item_errors(item, at)
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S).
     update_order="MS",
     group="",
     version="v1",

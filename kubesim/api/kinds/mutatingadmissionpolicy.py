@@ -1,4 +1,7 @@
-"""MutatingAdmissionPolicy. Upstream: pkg/apis/admissionregistration/validation and its defaults."""
+"""The MutatingAdmissionPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/admissionregistration/validation and its defaults.
+"""
 
 from collections.abc import Sequence
 
@@ -7,48 +10,51 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.admission_policies import PARAMETER_KIND, environment_of, operation_errors, policy_errors
 from kubesim.api.kinds.parts.admission_rules import REINVOCATION_POLICIES, default_policy_spec
-from kubesim.api.kinds.parts.cells import size
-from kubesim.api.kinds.parts.checks import choice_errors
+from kubesim.api.kinds.parts.cells import length_cell
+from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
-from kubesim.api.kinds.parts.policy_expressions import APPLIED, PATCHES, Environment, mutation_errors
-from kubesim.api.kinds.parts.shape import changed_spec, fill
+from kubesim.api.kinds.parts.policy_expressions import APPLY_CONFIGURATION_TYPE, JSON_PATCH_LIST_TYPE, Environment, mutation_errors
+from kubesim.api.kinds.parts.shape import fill, map_spec
 from kubesim.types import Object
 
-_PATCHES = {"ApplyConfiguration": ("applyConfiguration", APPLIED), "JSONPatch": ("jsonPatch", PATCHES)}
+# patchType -> (the field that holds the expression, the CEL type that the expression must have)
+_PATCH_TYPES = {"ApplyConfiguration": ("applyConfiguration", APPLY_CONFIGURATION_TYPE), "JSONPatch": ("jsonPatch", JSON_PATCH_LIST_TYPE)}
 
 
 def _default(policy: Object) -> Object:
-    return changed_spec(policy, lambda spec: default_policy_spec(fill(spec, {"reinvocationPolicy": "Never"})))
+    return map_spec(policy, lambda spec: default_policy_spec(fill(spec, {"reinvocationPolicy": "Never"})))
 
 
 def _validate(policy: Object) -> Sequence[FieldError]:
-    spec, environment = policy.get("spec") or {}, environment_of(policy)
-    wrong = policy_errors(policy, environment)
-    wrong += operation_errors(spec.get("matchConstraints"), "spec.matchConstraints")
+    spec = policy.get("spec") or {}
+    environment = environment_of(policy)
+    errs = policy_errors(policy, environment)
+    errs += operation_errors(spec.get("matchConstraints"), "spec.matchConstraints")
     if not spec.get("mutations"):
-        wrong.append(field.required("spec.mutations", "mutations must contain at least one item"))
+        errs.append(field.required("spec.mutations", "mutations must contain at least one item"))
     for index, mutation in enumerate(spec.get("mutations") or ()):
-        wrong += _mutation_errors(mutation, environment, f"spec.mutations[{index}]")
-    return wrong + choice_errors(spec.get("reinvocationPolicy"), "spec.reinvocationPolicy", REINVOCATION_POLICIES, is_required=True)
+        errs += _mutation_errors(mutation, environment, f"spec.mutations[{index}]")
+    return errs + enum_errors(spec.get("reinvocationPolicy"), "spec.reinvocationPolicy", REINVOCATION_POLICIES, is_required=True)
 
 
 def _mutation_errors(mutation: Object, environment: Environment, path: str) -> list[FieldError]:
     type_ = mutation.get("patchType", "")
-    if type_ not in _PATCHES:
-        return choice_errors(type_, f"{path}.patchType", tuple(_PATCHES), is_required=True)
-    name, result = _PATCHES[type_]
+    if type_ not in _PATCH_TYPES:
+        return enum_errors(type_, f"{path}.patchType", tuple(_PATCH_TYPES), is_required=True)
+    name, result_type = _PATCH_TYPES[type_]
     if mutation.get(name) is None:
-        wrong = [field.required(f"{path}.{name}", f"must be specified when patchType is {type_}")]
+        errs = [field.required(f"{path}.{name}", f"must be specified when patchType is {type_}")]
     else:
-        wrong = mutation_errors(mutation[name].get("expression") or "", environment, f"{path}.{name}.expression", result)
-    for other, _ in _PATCHES.values():
+        errs = mutation_errors(mutation[name].get("expression") or "", environment, f"{path}.{name}.expression", result_type)
+    for other, _ in _PATCH_TYPES.values():
         if other != name and mutation.get(other) is not None:
-            wrong.append(field.invalid(f"{path}.{other}", f"{{{other}}}", f"must not be specified when patchType is {type_}"))
-    return wrong
+            errs.append(field.invalid(f"{path}.{other}", f"{{{other}}}", f"must not be specified when patchType is {type_}"))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",
@@ -60,6 +66,6 @@ KIND = Kind(
     default=_default,
     validate=_validate,
     validate_update=metadata_update_errors,
-    columns=(NAME, Column("Mutations", "integer", size("spec", "mutations")), PARAMETER_KIND, AGE),
+    columns=(NAME, Column("Mutations", "integer", length_cell("spec", "mutations")), PARAMETER_KIND, AGE),
     allow_unconditional_update=False,
 )

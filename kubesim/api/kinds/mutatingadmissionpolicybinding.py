@@ -1,4 +1,8 @@
-"""MutatingAdmissionPolicyBinding. Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults."""
+"""The MutatingAdmissionPolicyBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from
+here.
+
+Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
+"""
 
 from collections.abc import Sequence
 
@@ -15,6 +19,7 @@ def _validate(binding: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",

@@ -1,5 +1,7 @@
-"""MutatingWebhookConfiguration. Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults."""
+"""The MutatingWebhookConfiguration kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
 
+Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
+"""
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
@@ -17,6 +19,7 @@ def _default_webhook(webhook: Object) -> Object:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",

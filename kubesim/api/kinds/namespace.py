@@ -1,4 +1,6 @@
-"""Namespace. A new one is Active, and has the ``kubernetes`` finalizer in its spec and a label with its name.
+"""The Namespace kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+A new Namespace is Active, has the ``kubernetes`` finalizer in its spec, and has a label with its name.
 
 Upstream: pkg/registry/core/namespace/strategy.go, pkg/apis/core/v1/defaults.go.
 """
@@ -10,7 +12,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keeping_phase, put
+from kubesim.api.kinds.parts.shape import get_in, put, status_update_with_default_phase
 from kubesim.types import Object
 
 FINALIZER = "kubernetes"
@@ -30,22 +32,23 @@ def _prepare_create(namespace: Object) -> Object:
     finalizers = get_in(namespace, "spec", "finalizers") or []
     if FINALIZER not in finalizers:
         finalizers = [*finalizers, FINALIZER]
-    return {**_default(namespace), "spec": {"finalizers": finalizers}, "status": {"phase": "Active"}}  # a generated name is known by now
+    # Default again, because a name made from generateName was not yet known when the name label was first defaulted.
+    return {**_default(namespace), "spec": {"finalizers": finalizers}, "status": {"phase": "Active"}}
 
 
 def _prepare_update(new: Object, old: Object) -> Object:
-    """Finalizers change through the subresource ``finalize`` only."""
+    """Keep the old spec and status. ``spec.finalizers`` can be changed only through the ``finalize`` subresource."""
     return put(put(new, "spec", old.get("spec", {})), "status", old.get("status", {}))
 
 
 def finalizer_errors(namespace: Object, path: str) -> list[FieldError]:
     """Validate ``spec.finalizers``. ``path`` may contain a placeholder for the index."""
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     for index, finalizer in enumerate(get_in(namespace, "spec", "finalizers") or ()):
         if "/" not in finalizer and finalizer != "kubernetes":
-            why = "name is neither a standard finalizer name nor is it fully qualified"
-            wrong.append(field.invalid(path.format(index), finalizer, why))
-    return wrong
+            detail = "name is neither a standard finalizer name nor is it fully qualified"
+            errs.append(field.invalid(path.format(index), finalizer, detail))
+    return errs
 
 
 def _validate(namespace: Object) -> Sequence[FieldError]:
@@ -53,13 +56,14 @@ def _validate(namespace: Object) -> Sequence[FieldError]:
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong, phase = metadata_update_errors(new, old), get_in(new, "status", "phase")
+    errs = metadata_update_errors(new, old)
+    phase = get_in(new, "status", "phase")
     if new["metadata"].get("deletionTimestamp") is None:
         if phase != "Active":
-            wrong.append(field.invalid("status.Phase", phase or "", "may only be 'Active' if `deletionTimestamp` is empty"))
+            errs.append(field.invalid("status.Phase", phase or "", "may only be 'Active' if `deletionTimestamp` is empty"))
     elif phase != "Terminating":
-        wrong.append(field.invalid("status.Phase", phase or "", "may only be 'Terminating' if `deletionTimestamp` is not empty"))
-    return wrong
+        errs.append(field.invalid("status.Phase", phase or "", "may only be 'Terminating' if `deletionTimestamp` is not empty"))
+    return errs
 
 
 def _phase(namespace: Object) -> str:
@@ -78,7 +82,7 @@ KIND = Kind(
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
-    prepare_status=keeping_phase("Active"),
+    prepare_status=status_update_with_default_phase("Active"),
     validate=_validate,
     validate_create=lambda namespace: finalizer_errors(namespace, "spec.finalizers"),
     validate_update=metadata_update_errors,

@@ -1,4 +1,4 @@
-"""Node: cluster-scoped; its kubelet writes the status, the scheduler and controllers write taints.
+"""The Node kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
 
 Upstream: pkg/registry/core/node/strategy.go, ValidateNode in pkg/apis/core/validation/validation.go.
 """
@@ -19,7 +19,7 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
-_INFO = (
+_NODE_INFO_FIELDS = (
     "machineID",
     "systemUUID",
     "bootID",
@@ -31,19 +31,19 @@ _INFO = (
     "operatingSystem",
     "architecture",
 )
-_STATUS = {"daemonEndpoints": {"kubeletEndpoint": {"Port": 0}}, "nodeInfo": dict.fromkeys(_INFO, "")}
-_PARTS: Object = {"spec": {}, "status": {}}
-_ROLE = "node-role.kubernetes.io/"
+_STATUS_DEFAULTS = {"daemonEndpoints": {"kubeletEndpoint": {"Port": 0}}, "nodeInfo": dict.fromkeys(_NODE_INFO_FIELDS, "")}
+_EMPTY_SPEC_AND_STATUS: Object = {"spec": {}, "status": {}}
+_ROLE_LABEL_PREFIX = "node-role.kubernetes.io/"
 
 
 def _default(node: Object) -> Object:
-    filled = fill(node, _PARTS)
-    spec, status = _default_spec(filled["spec"]), _default_status(filled["status"])
-    return filled if spec is filled["spec"] and status is filled["status"] else {**filled, "spec": spec, "status": status}
+    defaulted = fill(node, _EMPTY_SPEC_AND_STATUS)
+    spec, status = _default_spec(defaulted["spec"]), _default_status(defaulted["status"])
+    return defaulted if spec is defaulted["spec"] and status is defaulted["status"] else {**defaulted, "spec": spec, "status": status}
 
 
 def _default_spec(spec: Object) -> Object:
-    """``podCIDR`` is the first of ``podCIDRs``: whichever is given sets the other."""
+    """Default ``podCIDR`` and ``podCIDRs`` from each other. ``podCIDR`` is the first entry of ``podCIDRs``."""
     if spec.get("podCIDR") and not spec.get("podCIDRs"):
         return {**spec, "podCIDRs": [spec["podCIDR"]]}
     if spec.get("podCIDRs") and not spec.get("podCIDR"):
@@ -52,107 +52,111 @@ def _default_spec(spec: Object) -> Object:
 
 
 def _default_status(status: Object) -> Object:
-    filled = fill(status, _STATUS)
-    filled = change(change(filled, "capacity", _canonical), "allocatable", _canonical)
-    if filled.get("capacity") and filled.get("allocatable") is None:
-        filled = {**filled, "allocatable": filled["capacity"]}
-    return filled
+    defaulted = fill(status, _STATUS_DEFAULTS)
+    defaulted = change(change(defaulted, "capacity", _cached_canonical_amounts), "allocatable", _cached_canonical_amounts)
+    if defaulted.get("capacity") and defaulted.get("allocatable") is None:
+        defaulted = {**defaulted, "allocatable": defaulted["capacity"]}
+    return defaulted
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """Allocatable defaults to the new capacity. ``config`` belongs to a removed feature, and is dropped."""
+    """Prepare a status update: default ``allocatable`` to the capacity, and drop ``config``, which belongs to a removed feature."""
     status = new.get("status")
     return keep_all_but_status({**new, "status": without(_default_status(status), "config")} if status else new, old)
 
 
 def _validate(node: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(node, namespaced=False)
+    errs = metadata_errors(node, namespaced=False)
     spec = node.get("spec") or {}
     if taints := spec.get("taints"):
-        wrong += _known_taint_errors(taints)
-    return wrong + _cidr_errors(spec.get("podCIDRs") or ()) + _status_errors(node)
+        errs += _cached_taint_errors(taints)
+    return errs + _cidr_errors(spec.get("podCIDRs") or ()) + _status_errors(node)
 
 
 def _cidr_errors(cidrs: Sequence[str]) -> list[FieldError]:
-    wrong = [
+    errs = [
         field.invalid(f"spec.podCIDRs[{index}]", cidr, message) for index, cidr in enumerate(cidrs) for message in names.check_cidr(cidr)
     ]
-    if not wrong and len({":" in cidr for cidr in cidrs}) < len(cidrs):
-        wrong.append(field.invalid("spec.podCIDRs", list(cidrs), "may specify no more than one CIDR for each IP family"))
-    return wrong
+    if not errs and len({":" in cidr for cidr in cidrs}) < len(cidrs):
+        errs.append(field.invalid("spec.podCIDRs", list(cidrs), "may specify no more than one CIDR for each IP family"))
+    return errs
 
 
 def taint_errors(taints: Sequence[Object], path: str) -> list[FieldError]:
-    """Errors of a node's taints: well formed, and unique by key and effect."""
-    wrong: list[FieldError] = []
+    """Validate that a Node's taints are well formed, and unique by key and effect."""
+    errs: list[FieldError] = []
     seen: set[tuple[str, str]] = set()
     for index, taint in enumerate(taints):
         at = f"{path}[{index}]"
-        key, value, effect = taint.get("key", ""), taint.get("value", ""), taint.get("effect", "")
-        wrong += [field.invalid(f"{at}.key", key, message) for message in names.check_qualified_name(key)]
-        wrong += [field.invalid(f"{at}.value", value, message) for message in names.check_label_value(value)]
+        key = taint.get("key", "")
+        value = taint.get("value", "")
+        effect = taint.get("effect", "")
+        errs += [field.invalid(f"{at}.key", key, message) for message in names.check_qualified_name(key)]
+        errs += [field.invalid(f"{at}.value", value, message) for message in names.check_label_value(value)]
         if not effect:
-            wrong.append(field.required(f"{at}.effect"))
+            errs.append(field.required(f"{at}.effect"))
         elif effect not in EFFECTS:
-            wrong.append(field.not_supported(f"{at}.effect", effect, EFFECTS))
+            errs.append(field.not_supported(f"{at}.effect", effect, EFFECTS))
         if effect and (key, effect) in seen:
-            shown = {"Key": key, "Value": value, "Effect": effect, "TimeAdded": taint.get("timeAdded")}
-            duplicate = field.duplicate(at, shown)
-            wrong.append(duplicate._replace(message=f"{duplicate.message}: taints must be unique by key and effect pair"))
+            error_value = {"Key": key, "Value": value, "Effect": effect, "TimeAdded": taint.get("timeAdded")}
+            duplicate = field.duplicate(at, error_value)
+            errs.append(duplicate._replace(message=f"{duplicate.message}: taints must be unique by key and effect pair"))
         seen.add((key, effect))
-    return wrong
+    return errs
 
 
-# Cached by identity, because new Nodes share one not-ready taint. The path is upstream's.
-_known_taint_errors: IdentityMemo[list[FieldError]] = IdentityMemo(lambda taints: taint_errors(taints, "metadata.taints"))
+# Cached by identity, because new Nodes share one not-ready taint. Upstream also reports these errors under ``metadata``.
+_cached_taint_errors: IdentityMemo[list[FieldError]] = IdentityMemo(lambda taints: taint_errors(taints, "metadata.taints"))
 
 
-def _negative(amounts: Object) -> Object:
+def _negative_amounts(amounts: Object) -> Object:
     return {name: amount for name, amount in amounts.items() if quantity.parse(quantity.as_text(amount)).nanos < 0}
 
 
 # Cached by identity, because Nodes from one template share their resource lists.
-_canonical: IdentityMemo[Object] = IdentityMemo(canonical_amounts)
-_known_negative: IdentityMemo[Object] = IdentityMemo(_negative)
+_cached_canonical_amounts: IdentityMemo[Object] = IdentityMemo(canonical_amounts)
+_cached_negative_amounts: IdentityMemo[Object] = IdentityMemo(_negative_amounts)
 
 
 def _status_errors(node: Object) -> list[FieldError]:
     status = node.get("status") or {}
-    wrong: list[FieldError] = []
-    for which in ("capacity", "allocatable"):
-        if (amounts := status.get(which)) and (negative := _known_negative(amounts)):
-            wrong += [field.invalid(f"status.{which}.{name}", amount, names.NOT_NEGATIVE) for name, amount in negative.items()]
-    return wrong
+    errs: list[FieldError] = []
+    for section in ("capacity", "allocatable"):
+        amounts = status.get(section)
+        negative = _cached_negative_amounts(amounts) if amounts else None
+        if negative:
+            errs += [field.invalid(f"status.{section}.{name}", amount, names.NOT_NEGATIVE) for name, amount in negative.items()]
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     before, after = old.get("spec") or {}, new.get("spec") or {}
     if before is after:
-        return wrong
+        return errs
     changed = before.get("podCIDR") != after.get("podCIDR") or before.get("podCIDRs") != after.get("podCIDRs")
     if before.get("podCIDRs") and changed:
-        wrong.append(field.forbidden("spec.podCIDRs", 'node updates may not change podCIDR except from "" to valid'))
+        errs.append(field.forbidden("spec.podCIDRs", 'node updates may not change podCIDR except from "" to valid'))
     if before.get("providerID") and before.get("providerID") != after.get("providerID"):
-        wrong.append(field.forbidden("spec.providerID", 'node updates may not change providerID except from "" to valid'))
-    return wrong
+        errs.append(field.forbidden("spec.providerID", 'node updates may not change providerID except from "" to valid'))
+    return errs
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     if new.get("status") is old.get("status"):
-        return wrong
-    return wrong + _status_errors(new) + _repeated_address_errors((new.get("status") or {}).get("addresses") or ())
+        return errs
+    return errs + _status_errors(new) + _repeated_address_errors((new.get("status") or {}).get("addresses") or ())
 
 
 def _fraction_errors(new: Object, old: Object) -> list[FieldError]:
-    """Errors for non-integer amounts of Pods and extended resources."""
-    wrong: list[FieldError] = []
-    for which in ("capacity", "allocatable"):
-        for name, amount in (get_in(new, "status", which) or {}).items():
-            if amount != get_in(old, "status", which, name):
-                wrong += [error for error in amount_errors(name, amount, f"status.{which}.{name}") if error.message.endswith(NOT_INTEGER)]
-    return wrong
+    """Return errors for non-integer amounts of Pods and extended resources."""
+    errs: list[FieldError] = []
+    for section in ("capacity", "allocatable"):
+        for name, amount in (get_in(new, "status", section) or {}).items():
+            if amount != get_in(old, "status", section, name):
+                errs += [error for error in amount_errors(name, amount, f"status.{section}.{name}") if error.message.endswith(NOT_INTEGER)]
+    return errs
 
 
 def _repeated_address_errors(addresses: Sequence[Object]) -> list[FieldError]:
@@ -165,7 +169,10 @@ def _repeated_address_errors(addresses: Sequence[Object]) -> list[FieldError]:
 
 def _status_cell(node: Object, now_ns: int) -> str:
     ready = conditions.get_condition(node, "Ready")
-    words = ["Unknown"] if ready is None else ["Ready"] if ready["status"] == "True" else ["NotReady"]
+    if ready is None:
+        words = ["Unknown"]
+    else:
+        words = ["Ready" if ready["status"] == "True" else "NotReady"]
     if get_in(node, "spec", "unschedulable"):
         words.append("SchedulingDisabled")
     return ",".join(words)
@@ -173,7 +180,7 @@ def _status_cell(node: Object, now_ns: int) -> str:
 
 def _roles_cell(node: Object, now_ns: int) -> str:
     labels = node["metadata"].get("labels") or {}
-    roles = {key.removeprefix(_ROLE) for key in labels if key.startswith(_ROLE) and key != _ROLE}
+    roles = {key.removeprefix(_ROLE_LABEL_PREFIX) for key in labels if key.startswith(_ROLE_LABEL_PREFIX) and key != _ROLE_LABEL_PREFIX}
     if labels.get("kubernetes.io/role"):
         roles.add(labels["kubernetes.io/role"])
     return ",".join(sorted(roles)) or NONE
@@ -187,14 +194,14 @@ def _address(node: Object, type_: str) -> str:
     return NONE
 
 
-def _kernel(node: Object, now_ns: int) -> str:
-    """The kernel version, with the architecture in parentheses if the Node reports it."""
+def _kernel_cell(node: Object, now_ns: int) -> str:
+    """Format the kernel version, with the architecture in parentheses if the Node reports it."""
     info = get_in(node, "status", "nodeInfo") or {}
     version = info.get("kernelVersion") or UNKNOWN
     return f"{version} ({info['architecture']})" if info.get("architecture") else version
 
 
-def _info(name: str, missing: str = UNKNOWN) -> Any:
+def _node_info_cell(name: str, missing: str = UNKNOWN) -> Any:
     return lambda node, now_ns: get_in(node, "status", "nodeInfo", name) or missing
 
 
@@ -224,11 +231,11 @@ KIND = Kind(
         Column("Roles", "string", _roles_cell),
         AGE,
         Column("Version", "string", lambda node, now_ns: get_in(node, "status", "nodeInfo", "kubeletVersion") or ""),
-        Column("Internal-IP", "string", lambda node, now_ns: _address(node, "InternalIP"), 1),
-        Column("External-IP", "string", lambda node, now_ns: _address(node, "ExternalIP"), 1),
-        Column("OS-Image", "string", _info("osImage"), 1),
-        Column("Kernel-Version", "string", _kernel, 1),
-        Column("Container-Runtime", "string", _info("containerRuntimeVersion"), 1),
+        Column("Internal-IP", "string", lambda node, now_ns: _address(node, "InternalIP"), priority=1),
+        Column("External-IP", "string", lambda node, now_ns: _address(node, "ExternalIP"), priority=1),
+        Column("OS-Image", "string", _node_info_cell("osImage"), priority=1),
+        Column("Kernel-Version", "string", _kernel_cell, priority=1),
+        Column("Container-Runtime", "string", _node_info_cell("containerRuntimeVersion"), priority=1),
     ),
     selectable_fields={"spec.unschedulable": _unschedulable},
     has_generation=False,

@@ -1,4 +1,9 @@
-"""Pod. A new Pod is Pending and has its QoS class. The spec is mostly immutable, and deletion is graceful.
+"""The Pod kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+A new Pod is Pending and has its QoS class. The spec is mostly immutable, and deletion is graceful.
+
+``shared_part(spec)`` is the spec without its per-Pod fields, such as the node name, and is the same dict for all Pods of a template.
+Defaults, validation errors and the QoS class are cached by the identity of that dict, so they are computed once per template.
 
 Upstream: pkg/registry/core/pod/strategy.go, ValidatePod and ValidatePodUpdate in pkg/apis/core/validation/validation.go.
 """
@@ -10,21 +15,21 @@ from kubesim._core.support.revised import others
 from kubesim.api import field, names, resources
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
-from kubesim.api.kinds.parts.checks import text_errors
-from kubesim.api.kinds.parts.label_keys import SPREAD, with_own_labels
+from kubesim.api.kinds.parts.checks import syntax_errors
+from kubesim.api.kinds.parts.label_keys import SPREAD_CONSTRAINTS, with_own_labels
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.own_fields import joined, shared_part
-from kubesim.api.kinds.parts.pod_annotations import mirror_errors, pod_annotation_errors
+from kubesim.api.kinds.parts.pod_annotations import mirror_annotation_errors, pod_annotation_errors
 from kubesim.api.kinds.parts.pod_columns import COLUMNS
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.kinds.parts.pod_status import client_status_errors, default_status
 from kubesim.api.kinds.parts.pod_update import spec_update_errors
-from kubesim.api.kinds.parts.pod_validation import own_field_errors, pod_only_errors, pod_spec_errors
+from kubesim.api.kinds.parts.pod_validation import per_pod_field_errors, pod_only_errors, pod_spec_errors
 from kubesim.api.kinds.parts.shape import change, get_in, keep_all_but_status, keep_status
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
-_GATED = {
+_SCHEDULING_GATED_CONDITION = {
     "type": "PodScheduled",
     "status": "False",
     "lastProbeTime": None,
@@ -39,116 +44,126 @@ def _default(pod: Object) -> Object:
     spec = pod.get("spec")
     if spec is None:
         spec = {}
-    part = shared_part(spec)
-    filled = default_pod_spec(part)
-    return pod if filled is part else {**pod, "spec": filled if part is spec else joined(filled, spec)}
+    shared_spec = shared_part(spec)
+    defaulted = default_pod_spec(shared_spec)
+    if defaulted is shared_spec:
+        return pod
+    return {**pod, "spec": defaulted if shared_spec is spec else joined(defaulted, spec)}
 
 
-_known_qos: IdentityMemo[str] = IdentityMemo(resources.qos_class)
+_cached_qos_class: IdentityMemo[str] = IdentityMemo(resources.qos_class)
 
 
 def _prepare_create(pod: Object) -> Object:
     spec = pod.get("spec") or {}
-    status: Object = {"phase": "Pending", "qosClass": _known_qos(shared_part(spec))}
+    status: Object = {"phase": "Pending", "qosClass": _cached_qos_class(shared_part(spec))}
     if spec.get("schedulingGates"):
-        status = {"phase": "Pending", "conditions": [{**_GATED, "lastTransitionTime": pod["metadata"].get("creationTimestamp")}]} | status
-    if "affinity" in spec or SPREAD in spec:
-        own = with_own_labels(spec, pod["metadata"].get("labels") or {})
-        pod = pod if own is spec else {**pod, "spec": own}
+        condition = {**_SCHEDULING_GATED_CONDITION, "lastTransitionTime": pod["metadata"].get("creationTimestamp")}
+        status = {"phase": "Pending", "conditions": [condition]} | status
+    if "affinity" in spec or SPREAD_CONSTRAINTS in spec:
+        merged_spec = with_own_labels(spec, pod["metadata"].get("labels") or {})
+        pod = pod if merged_spec is spec else {**pod, "spec": merged_spec}
     return {**pod, "status": status}
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
     """Take status and metadata from ``new``. An omitted QoS class is kept, and ``podIP`` is the first of ``podIPs``."""
-    kept = keep_all_but_status(new, old)
-    status = kept.get("status") or {}
-    if "qosClass" not in status and "qosClass" in (before := old.get("status") or {}):
-        kept["status"] = status = {**status, "qosClass": before["qosClass"]}
-    if address := status.get("podIP"):
-        addresses = status.get("podIPs")
+    prepared = keep_all_but_status(new, old)
+    status = prepared.get("status") or {}
+    if "qosClass" not in status:
+        before = old.get("status") or {}
+        if "qosClass" in before:
+            prepared["status"] = status = {**status, "qosClass": before["qosClass"]}
+    address = status.get("podIP")
+    addresses = status.get("podIPs")
+    if address:
         if not addresses or addresses[0].get("ip") != address:
-            kept["status"] = {**status, "podIPs": [{"ip": address}]}
-    elif (addresses := status.get("podIPs")) and addresses[0].get("ip"):
-        kept["status"] = {**status, "podIP": addresses[0]["ip"]}
-    return kept
+            prepared["status"] = {**status, "podIPs": [{"ip": address}]}
+    elif addresses and addresses[0].get("ip"):
+        prepared["status"] = {**status, "podIP": addresses[0]["ip"]}
+    return prepared
 
 
-_JUDGED = ("qosClass", "podIPs", "hostIPs", "nominatedNodeName")  # the validated status fields, besides container states
+_VALIDATED_STATUS_FIELDS = ("qosClass", "podIPs", "hostIPs", "nominatedNodeName")  # besides the container states
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     after, before = new.get("status") or {}, old.get("status") or {}
-    for name in others(after, before, _JUDGED):
+    # Visit only the fields that changed. An address list with one valid IPv4 address is skipped too.
+    for name in others(after, before, _VALIDATED_STATUS_FIELDS):
         value = after.get(name)
         if name == "qosClass":
-            wrong += immutable_errors(value, before.get(name), "status.qosClass")
+            errs += immutable_errors(value, before.get(name), "status.qosClass")
         elif value and name == "nominatedNodeName":
-            wrong += text_errors(value, "status.nominatedNodeName", names.check_dns_subdomain) if value != before.get(name) else ()
+            if value != before.get(name):
+                errs += syntax_errors(value, "status.nominatedNodeName", names.check_dns_subdomain)
         elif value:
-            wrong += _address_errors(value, name)
+            errs += _address_errors(value, name)
     if old["spec"].get("restartPolicy", "Always") != "Always":
-        wrong += _revival_errors(after.get("containerStatuses") or (), before.get("containerStatuses") or (), old["spec"])
-    return wrong
+        errs += _terminated_container_errors(after.get("containerStatuses") or (), before.get("containerStatuses") or (), old["spec"])
+    return errs
 
 
 def _address_errors(addresses: Sequence[Object], name: str) -> list[FieldError]:
     path = f"status.{name}"
-    wrong = [error for index, each in enumerate(addresses) for error in text_errors(each["ip"], f"{path}[{index}]", names.check_ip)]
-    if len(addresses) > len({":" in each["ip"] for each in addresses}):
-        shown = [{"IP": each["ip"]} for each in addresses]
-        wrong.append(field.invalid(path, shown, "may specify no more than one IP for each IP family"))
-    return wrong
+    errs = [error for index, entry in enumerate(addresses) for error in syntax_errors(entry["ip"], f"{path}[{index}]", names.check_ip)]
+    if len(addresses) > len({":" in entry["ip"] for entry in addresses}):
+        error_value = [{"IP": entry["ip"]} for entry in addresses]
+        errs.append(field.invalid(path, error_value, "may specify no more than one IP for each IP family"))
+    return errs
 
 
-def _revival_errors(after: Sequence[Object], before: Sequence[Object], spec: Object) -> list[FieldError]:
-    """Errors for permanently terminated containers that are reported as running or waiting again."""
-    lives_on = {container["name"] for container in spec["containers"] if container.get("restartPolicy")}
-    living = {status["name"] for status in after if not (status.get("state") or {}).get("terminated")}
-    wrong: list[FieldError] = []
+def _terminated_container_errors(after: Sequence[Object], before: Sequence[Object], spec: Object) -> list[FieldError]:
+    """Return errors for permanently terminated containers that are reported as running or waiting again."""
+    names_with_restart_policy = {container["name"] for container in spec["containers"] if container.get("restartPolicy")}
+    not_terminated = {status["name"] for status in after if not (status.get("state") or {}).get("terminated")}
+    errs: list[FieldError] = []
     for index, status in enumerate(before):
-        ended = (status.get("state") or {}).get("terminated")
-        is_restarted = ended and ended.get("exitCode") and spec["restartPolicy"] == "OnFailure"
-        if ended and not is_restarted and status["name"] in living - lives_on:
-            wrong.append(field.forbidden(f"status.containerStatuses[{index}].state", "may not be transitioned to non-terminated state"))
-    return wrong
+        terminated = (status.get("state") or {}).get("terminated")
+        may_restart = terminated and terminated.get("exitCode") and spec["restartPolicy"] == "OnFailure"
+        if terminated and not may_restart and status["name"] in not_terminated - names_with_restart_policy:
+            errs.append(field.forbidden(f"status.containerStatuses[{index}].state", "may not be transitioned to non-terminated state"))
+    return errs
 
 
 def _spec_errors(spec: Object) -> tuple[FieldError, ...]:
     return (*pod_spec_errors(spec, "spec", is_pod=True), *pod_only_errors(spec, "spec"))
 
 
-_known_errors: IdentityMemo[tuple[FieldError, ...]] = IdentityMemo(_spec_errors)
+_cached_spec_errors: IdentityMemo[tuple[FieldError, ...]] = IdentityMemo(_spec_errors)
 
 
 def _validate(pod: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(pod)
+    errs = metadata_errors(pod)
     spec = pod.get("spec") or {}
     if annotations := pod["metadata"].get("annotations"):
-        wrong += pod_annotation_errors(annotations, spec, "metadata.annotations")
-    part = shared_part(spec)
-    errors = _known_errors(part)
-    if part is not spec and (errors or own_field_errors(spec, "spec")):
-        errors = _spec_errors(spec)  # all of them in their order
-    return [*wrong, *errors] if errors else wrong
+        errs += pod_annotation_errors(annotations, spec, "metadata.annotations")
+    shared_spec = shared_part(spec)
+    spec_errs = _cached_spec_errors(shared_spec)
+    if shared_spec is not spec and (spec_errs or per_pod_field_errors(spec, "spec")):
+        spec_errs = _spec_errors(spec)  # validate the whole spec, to get all errors in upstream's order
+    return [*errs, *spec_errs] if spec_errs else errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
-    annotations, known = new["metadata"].get("annotations"), old["metadata"].get("annotations")
-    if annotations is not known:
-        wrong += mirror_errors(annotations or {}, known or {})
+    errs = metadata_update_errors(new, old)
+    annotations, old_annotations = new["metadata"].get("annotations"), old["metadata"].get("annotations")
+    if annotations is not old_annotations:
+        errs += mirror_annotation_errors(annotations or {}, old_annotations or {})
     before, after = old["spec"], new["spec"]
-    return wrong if before is after or before == after else wrong + spec_update_errors(after, before)
+    if before is after or before == after:
+        return errs
+    return errs + spec_update_errors(after, before)
 
 
 def _grace_seconds(pod: Object) -> int:
-    """The default grace period of a deletion. An unscheduled or finished Pod is deleted immediately."""
+    """Return the default grace period for deleting the Pod: ``terminationGracePeriodSeconds``, or 30."""
     seconds = get_in(pod, "spec", "terminationGracePeriodSeconds")
     return 30 if seconds is None else seconds
 
 
-def _field(*path: str) -> Any:
+def _field_getter(*path: str) -> Any:
     return lambda pod: get_in(pod, *path) or ""
 
 
@@ -156,13 +171,14 @@ def _validate_create(pod: Object) -> Sequence[FieldError]:
     spec = pod["spec"]
     if not (spec.get("ephemeralContainers") or spec.get("schedulingGates")):
         return ()
-    wrong = [field.forbidden("spec.ephemeralContainers", "cannot be set on create")] if spec.get("ephemeralContainers") else []
+    errs = [field.forbidden("spec.ephemeralContainers", "cannot be set on create")] if spec.get("ephemeralContainers") else []
     if spec.get("nodeName") and spec.get("schedulingGates"):
-        wrong.append(field.forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared"))
-    return wrong
+        errs.append(field.forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared"))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), metadata (M), other fields (S), changes to other fields (u).
     update_order="mMSu",
     group="",
     version="v1",
@@ -183,15 +199,15 @@ KIND = Kind(
     validate_client_status=client_status_errors,
     columns=COLUMNS,
     selectable_fields={
-        "spec.nodeName": _field("spec", "nodeName"),
-        "spec.restartPolicy": _field("spec", "restartPolicy"),
-        "spec.schedulerName": _field("spec", "schedulerName"),
-        "spec.serviceAccountName": _field("spec", "serviceAccountName"),
+        "spec.nodeName": _field_getter("spec", "nodeName"),
+        "spec.restartPolicy": _field_getter("spec", "restartPolicy"),
+        "spec.schedulerName": _field_getter("spec", "schedulerName"),
+        "spec.serviceAccountName": _field_getter("spec", "serviceAccountName"),
         "spec.hostNetwork": lambda pod: "true" if get_in(pod, "spec", "hostNetwork") else "false",
-        "status.phase": _field("status", "phase"),
-        "status.podIP": _field("status", "podIP"),
+        "status.phase": _field_getter("status", "phase"),
+        "status.podIP": _field_getter("status", "podIP"),
         "status.podIPs": lambda pod: "",  # selectable but always empty, as in upstream
-        "status.nominatedNodeName": _field("status", "nominatedNodeName"),
+        "status.nominatedNodeName": _field_getter("status", "nominatedNodeName"),
     },
     default_grace_period_seconds=_grace_seconds,
 )

@@ -1,4 +1,7 @@
-"""PodDisruptionBudget. Upstream: pkg/registry/policy/poddisruptionbudget/strategy.go, ValidatePodDisruptionBudgetSpec."""
+"""The PodDisruptionBudget kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/policy/poddisruptionbudget/strategy.go, ValidatePodDisruptionBudgetSpec.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -6,51 +9,51 @@ from typing import Any
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import count
-from kubesim.api.kinds.parts.checks import choice_errors, not_negative
+from kubesim.api.kinds.parts.cells import count_cell
+from kubesim.api.kinds.parts.checks import enum_errors, negative_fields_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
-from kubesim.api.kinds.parts.counts import int_or_percent_errors, not_above_all_errors
+from kubesim.api.kinds.parts.counts import int_or_percent_errors, over_100_percent_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import fill, get_in, keep_all_but_status, keep_status
 from kubesim.types import Object
 
-_COUNTS = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
+_STATUS_COUNT_FIELDS = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
 
 
 def _prepare_create(budget: Object) -> Object:
-    return {**budget, "status": dict.fromkeys(_COUNTS, 0)}
+    return {**budget, "status": dict.fromkeys(_STATUS_COUNT_FIELDS, 0)}
 
 
 def _validate(budget: Object) -> Sequence[FieldError]:
     spec = budget.get("spec") or {}
-    at_least, at_most = spec.get("minAvailable"), spec.get("maxUnavailable")
-    wrong = metadata_errors(budget, check=names.check_path_segment)
-    if at_least is not None and at_most is not None:
+    min_available, max_unavailable = spec.get("minAvailable"), spec.get("maxUnavailable")
+    errs = metadata_errors(budget, check=names.check_path_segment)
+    if min_available is not None and max_unavailable is not None:
         policy = spec.get("unhealthyPodEvictionPolicy")
-        shown = {
-            "MinAvailable": at_least,
+        error_value = {
+            "MinAvailable": min_available,
             "Selector": spec.get("selector"),
-            "MaxUnavailable": at_most,
+            "MaxUnavailable": max_unavailable,
             "UnhealthyPodEvictionPolicy": policy,
         }
-        wrong.append(field.invalid("spec", shown, "minAvailable and maxUnavailable cannot be both set"))
-    for name, value in (("minAvailable", at_least), ("maxUnavailable", at_most)):
+        errs.append(field.invalid("spec", error_value, "minAvailable and maxUnavailable cannot be both set"))
+    for name, value in (("minAvailable", min_available), ("maxUnavailable", max_unavailable)):
         if value is not None:
-            wrong += int_or_percent_errors(value, f"spec.{name}") + not_above_all_errors(value, f"spec.{name}")
-    wrong += label_selector_errors(spec.get("selector"), "spec.selector")
+            errs += int_or_percent_errors(value, f"spec.{name}") + over_100_percent_errors(value, f"spec.{name}")
+    errs += label_selector_errors(spec.get("selector"), "spec.selector")
     policies = ("AlwaysAllow", "IfHealthyBudget")
-    return wrong + choice_errors(spec.get("unhealthyPodEvictionPolicy"), "spec.unhealthyPodEvictionPolicy", policies)
+    return errs + enum_errors(spec.get("unhealthyPodEvictionPolicy"), "spec.unhealthyPodEvictionPolicy", policies)
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
-    wrong = metadata_update_errors(new, old) + condition_list_errors(status.get("conditions") or (), "status.conditions")
-    return wrong + not_negative(status, "status", _COUNTS)
+    errs = metadata_update_errors(new, old) + condition_list_errors(status.get("conditions") or (), "status.conditions")
+    return errs + negative_fields_errors(status, "status", _STATUS_COUNT_FIELDS)
 
 
-def _amount(name: str) -> Any:
+def _int_or_percent_cell(name: str) -> Any:
     def cell(budget: Object, now_ns: int) -> str:
         value = get_in(budget, "spec", name)
         return "N/A" if value is None else str(value)
@@ -59,6 +62,7 @@ def _amount(name: str) -> Any:
 
 
 KIND = Kind(
+    # An update reports errors in this order: other fields (S).
     update_order="S",
     group="policy",
     version="v1",
@@ -77,9 +81,9 @@ KIND = Kind(
     allow_unconditional_update=False,
     columns=(
         NAME,
-        Column("Min Available", "string", _amount("minAvailable")),
-        Column("Max Unavailable", "string", _amount("maxUnavailable")),
-        Column("Allowed Disruptions", "integer", count("status", "disruptionsAllowed")),
+        Column("Min Available", "string", _int_or_percent_cell("minAvailable")),
+        Column("Max Unavailable", "string", _int_or_percent_cell("maxUnavailable")),
+        Column("Allowed Disruptions", "integer", count_cell("status", "disruptionsAllowed")),
         AGE,
     ),
 )

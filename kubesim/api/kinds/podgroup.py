@@ -1,4 +1,6 @@
-"""PodGroup (v1alpha2, gate GenericWorkload): Pods that are scheduled together, with a minimum count for a gang.
+"""The PodGroup kind (v1alpha2): its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+A PodGroup is a set of Pods that are scheduled together, with a minimum count for gang scheduling.
 
 Upstream: pkg/apis/scheduling/{types.go,validation}, pkg/registry/scheduling/podgroup/strategy.go.
 """
@@ -14,16 +16,16 @@ from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, 
 from kubesim.api.kinds.parts.shape import keep_all_but_status, keep_status, without_status
 from kubesim.types import Object
 
-GATE = "GenericWorkload"
+GATE = "GenericWorkload"  # the kind is served only with this feature gate
 POLICIES = ("basic", "gang")
 
 
 def policy_errors(policy: Mapping[str, Any], path: str) -> list[FieldError]:
-    """Exactly one scheduling policy must be set, and a gang needs at least one Pod."""
-    given = [name for name in POLICIES if policy.get(name) is not None]
-    if len(given) != 1:
-        wanted = "must specify one of: `basic`, `gang`"
-        return [field.invalid(path, ", ".join(given) if given else "", wanted)]
+    """Validate that exactly one scheduling policy is set, and that a gang has at least one Pod."""
+    policies_set = [name for name in POLICIES if policy.get(name) is not None]
+    if len(policies_set) != 1:
+        detail = "must specify one of: `basic`, `gang`"
+        return [field.invalid(path, ", ".join(policies_set) if policies_set else "", detail)]
     count = (policy.get("gang") or {}).get("minCount")
     if count is not None and count < 1:
         return [field.invalid(f"{path}.gang.minCount", count, "must be greater than or equal to 1")]

@@ -1,4 +1,4 @@
-"""PodTemplate: a Pod template on its own."""
+"""The PodTemplate kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here."""
 
 from collections.abc import Sequence
 
@@ -21,11 +21,12 @@ def _validate(template: Object) -> Sequence[FieldError]:
     return metadata_errors(template) + pod_template_errors(template.get("template") or {}, "template")
 
 
-def _containers(template: Object, name: str) -> str:
+def _join_container_field(template: Object, name: str) -> str:
     return ",".join(container.get(name, "") for container in get_in(template, "template", "spec", "containers") or ())
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
     update_order="mSu",
     group="",
     version="v1",
@@ -37,8 +38,8 @@ KIND = Kind(
     validate_update=metadata_update_errors,
     columns=(
         NAME,
-        Column("Containers", "string", lambda template, now_ns: _containers(template, "name")),
-        Column("Images", "string", lambda template, now_ns: _containers(template, "image")),
+        Column("Containers", "string", lambda template, now_ns: _join_container_field(template, "name")),
+        Column("Images", "string", lambda template, now_ns: _join_container_field(template, "image")),
         Column("Pod Labels", "string", lambda template, now_ns: labels_text(get_in(template, "template", "metadata", "labels"))),
     ),
 )

@@ -1,4 +1,6 @@
-"""PriorityClass: a name for a priority; value and preemption policy never change.
+"""The PriorityClass kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+The value and the preemption policy of a PriorityClass are immutable.
 
 Upstream: pkg/apis/scheduling/validation/validation.go.
 """
@@ -19,46 +21,48 @@ SYSTEM_CLASSES = {"system-node-critical": 2_000_001_000, "system-cluster-critica
 _POLICIES = ("Never", "PreemptLowerPriority")
 
 
-def _default(priority: Object) -> Object:
-    return fill(priority, {"preemptionPolicy": "PreemptLowerPriority"})
+def _default(priority_class: Object) -> Object:
+    return fill(priority_class, {"preemptionPolicy": "PreemptLowerPriority"})
 
 
-def _validate(priority: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(priority, namespaced=False)
-    name, value = priority["metadata"].get("name", ""), priority.get("value", 0)
+def _validate(priority_class: Object) -> Sequence[FieldError]:
+    errs = metadata_errors(priority_class, namespaced=False)
+    name, value = priority_class["metadata"].get("name", ""), priority_class.get("value", 0)
     if name.startswith(SYSTEM_PREFIX):
-        if why := _system_problem(name, value, bool(priority.get("globalDefault"))):
+        problem = _system_problem(name, value, bool(priority_class.get("globalDefault")))
+        if problem:
             detail = "priority class names with 'system-' prefix are reserved for system use only. error: "
-            wrong.append(field.forbidden("metadata.name", detail + why))
+            errs.append(field.forbidden("metadata.name", detail + problem))
     elif value > USER_PRIORITY_MAX:
         detail = f"maximum allowed value of a user defined priority is {USER_PRIORITY_MAX}"
-        wrong.append(field.forbidden("value", detail))
-    policy = priority.get("preemptionPolicy")
+        errs.append(field.forbidden("value", detail))
+    policy = priority_class.get("preemptionPolicy")
     if policy is not None and policy not in _POLICIES:
-        wrong.append(field.not_supported("preemptionPolicy", policy, ("PreemptLowerPriority", "Never")))
-    return wrong
+        errs.append(field.not_supported("preemptionPolicy", policy, ("PreemptLowerPriority", "Never")))
+    return errs
 
 
 def _system_problem(name: str, value: int, is_default: bool) -> str:
-    """How a class differs from the built-in system class of the same name."""
-    known = SYSTEM_CLASSES.get(name)
-    if known is None:
+    """Return a message on how a class differs from the built-in system class of that name, or "" if it does not."""
+    system_value = SYSTEM_CLASSES.get(name)
+    if system_value is None:
         return f"{name} is not a known system priority class"
-    if value != known:
-        return f"value of {name} PriorityClass must be {known}"
+    if value != system_value:
+        return f"value of {name} PriorityClass must be {system_value}"
     return f"globalDefault of {name} PriorityClass must be false" if is_default else ""
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     if new.get("value", 0) != old.get("value", 0):
-        wrong.append(field.forbidden("value", "may not be changed in an update."))
+        errs.append(field.forbidden("value", "may not be changed in an update."))
     if new.get("preemptionPolicy") != old.get("preemptionPolicy"):
-        wrong.append(field.invalid("preemptionPolicy", new.get("preemptionPolicy"), "field is immutable"))
-    return wrong
+        errs.append(field.invalid("preemptionPolicy", new.get("preemptionPolicy"), "field is immutable"))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u).
     update_order="mu",
     group="scheduling.k8s.io",
     version="v1",
@@ -72,9 +76,9 @@ KIND = Kind(
     validate_update=_validate_update,
     columns=(
         NAME,
-        Column("Value", "integer", lambda priority, now_ns: priority.get("value", 0)),
-        Column("Global-Default", "boolean", lambda priority, now_ns: bool(priority.get("globalDefault"))),
+        Column("Value", "integer", lambda priority_class, now_ns: priority_class.get("value", 0)),
+        Column("Global-Default", "boolean", lambda priority_class, now_ns: bool(priority_class.get("globalDefault"))),
         AGE,
-        Column("PreemptionPolicy", "string", lambda priority, now_ns: priority.get("preemptionPolicy", "")),
+        Column("PreemptionPolicy", "string", lambda priority_class, now_ns: priority_class.get("preemptionPolicy", "")),
     ),
 )

@@ -19,9 +19,9 @@ from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import keep_all_but_status, keep_status, without_status
 
-DATA = "resources-v1.36.json.gz"
-_NOT_KINDS = ("contract", "registry")
-_PATH_NAMED = frozenset(("Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"))
+DISCOVERY_FILE = "resources-v1.36.json.gz"
+_HELPER_MODULES = ("contract", "registry")
+_KINDS_WITH_PATH_SEGMENT_NAMES = frozenset(("Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"))
 # Alternative representations of objects that are stored in another version or group.
 _VIEWS = frozenset((("events.k8s.io", "v1", "Event"), ("autoscaling", "v1", "HorizontalPodAutoscaler")))
 
@@ -39,7 +39,7 @@ _CREATED_ON_UPDATE = frozenset((
     "clusterrolebindings.rbac.authorization.k8s.io", "clusterroles.rbac.authorization.k8s.io", "endpoints", "limitranges",
     "rolebindings.rbac.authorization.k8s.io", "roles.rbac.authorization.k8s.io", "runtimeclasses.node.k8s.io",
 ))  # fmt: skip
-_VERSION_REQUIRED = frozenset((
+_UPDATE_NEEDS_RESOURCE_VERSION = frozenset((
     "csidrivers.storage.k8s.io", "csinodes.storage.k8s.io", "csistoragecapacities.storage.k8s.io",
     "mutatingwebhookconfigurations.admissionregistration.k8s.io", "poddisruptionbudgets.policy", "runtimeclasses.node.k8s.io",
     "validatingadmissionpolicies.admissionregistration.k8s.io", "validatingadmissionpolicybindings.admissionregistration.k8s.io",
@@ -48,7 +48,7 @@ _VERSION_REQUIRED = frozenset((
 
 
 class KindRegistry:
-    """Kinds by resource, by kind, in a fixed order. Look-ups are one dictionary access."""
+    """A set of kinds, indexed by resource name and by (apiVersion, kind). Iteration is sorted by group and plural."""
 
     def __init__(self, kinds: Iterable[Kind] = ()) -> None:
         self._by_resource: dict[str, Kind] = {}
@@ -71,29 +71,29 @@ class KindRegistry:
         self._sorted = None
 
     def remove(self, resource: str) -> None:
-        """Take a kind out again (a deleted CustomResourceDefinition); KeyError when there is none."""
+        """Remove a kind, as when its CustomResourceDefinition is deleted. Raise KeyError if it is not registered."""
         kind = self._by_resource.pop(resource)
         del self._by_gvk[kind.api_version, kind.kind]
         self._sorted = None
 
     def copy(self) -> "KindRegistry":
-        """An independent registry with the same kinds."""
+        """Return an independent registry with the same kinds."""
         return KindRegistry(self._by_resource.values())
 
     def by_resource(self, resource: str) -> Kind:
-        """The kind of ``plural`` or ``plural.group``; KeyError when there is none."""
+        """Return the kind of a resource, given as ``plural`` or ``plural.group``. Raise KeyError if there is none."""
         return self._by_resource[resource]
 
     def get(self, resource: str) -> Kind | None:
-        """The kind of a resource, or None."""
+        """Return the kind of a resource, or None."""
         return self._by_resource.get(resource)
 
     def by_gvk(self, api_version: str, kind: str) -> Kind:
-        """The kind of an object's apiVersion and kind; KeyError when there is none."""
+        """Return the kind for an object's apiVersion and kind. Raise KeyError if there is none."""
         return self._by_gvk[api_version, kind]
 
     def find_gvk(self, api_version: str, kind: str) -> Kind | None:
-        """The kind of an object's apiVersion and kind, or None."""
+        """Return the kind for an object's apiVersion and kind, or None."""
         return self._by_gvk.get((api_version, kind))
 
     def find(self, word: str) -> Kind | None:
@@ -107,7 +107,7 @@ class KindRegistry:
         return None
 
     def all(self) -> tuple[Kind, ...]:
-        """Every kind, sorted by group and plural: the same tuple until one is added or removed."""
+        """Return all kinds, sorted by group and plural. The tuple is cached until a kind is added or removed."""
         if self._sorted is None:
             self._sorted = tuple(sorted(self._by_resource.values(), key=lambda kind: (kind.group, kind.plural)))
         return self._sorted
@@ -124,26 +124,26 @@ class KindRegistry:
 
 @cache
 def resource_table() -> dict[str, Any]:
-    """The discovery facts of a v1.36 server: ``groups`` and ``resources``, as upstream lists them. Shared: do not modify."""
-    packed = get_data("kubesim.api.data", DATA)
+    """Return the discovery data of a v1.36 server, with the keys ``groups`` and ``resources``. Do not modify the cached dict."""
+    packed = get_data("kubesim.api.data", DISCOVERY_FILE)
     assert packed is not None, "the package has its data"
     table: dict[str, Any] = orjson.loads(gzip.decompress(packed))
     return table
 
 
 def _schema_name(group: str, version: str, kind: str) -> str:
-    """The definition of a built-in kind: ``io.k8s.api.<first word of the group>.<version>.<kind>``."""
+    """Return the OpenAPI definition name of a built-in kind, usually ``io.k8s.api.<first word of the group>.<version>.<kind>``."""
     if group in ("apiextensions.k8s.io", "apiregistration.k8s.io"):
-        room = "apiextensions-apiserver" if group.startswith("apiext") else "kube-aggregator"
-        return f"io.k8s.{room}.pkg.apis.{group.partition('.')[0]}.{version}.{kind}"
+        component = "apiextensions-apiserver" if group.startswith("apiext") else "kube-aggregator"
+        return f"io.k8s.{component}.pkg.apis.{group.partition('.')[0]}.{version}.{kind}"
     return f"io.k8s.api.{group.partition('.')[0] or 'core'}.{version}.{kind}"
 
 
 def generic_kind(row: dict[str, Any]) -> Kind:
-    """A kind without specific behaviour: only its schema and name are validated."""
+    """Build a kind without specific behaviour from a row of the discovery data. Only its schema and metadata are validated."""
     namespaced, has_status = row["namespaced"], "status" in row.get("subresources", {})
     resource = f"{row['plural']}.{row['group']}" if row["group"] else row["plural"]
-    check = names.check_path_segment if row["kind"] in _PATH_NAMED else names.check_dns_subdomain
+    check = names.check_path_segment if row["kind"] in _KINDS_WITH_PATH_SEGMENT_NAMES else names.check_dns_subdomain
     return Kind(
         group=row["group"],
         version=row["version"],
@@ -164,32 +164,32 @@ def generic_kind(row: dict[str, Any]) -> Kind:
         columns=NAME_AND_AGE,
         has_generation=resource in _WITH_GENERATION,
         allow_create_on_update=resource in _CREATED_ON_UPDATE,
-        allow_unconditional_update=resource not in _VERSION_REQUIRED,
+        allow_unconditional_update=resource not in _UPDATE_NEEDS_RESOURCE_VERSION,
     )
 
 
-def _own_kinds(gate: str | None = None) -> Iterator[Kind]:
-    """The kinds that have a file and this gate, in the order of the file names."""
+def _kinds_from_modules(gate: str | None = None) -> Iterator[Kind]:
+    """Yield the kinds that have a module whose ``GATE`` equals ``gate``, in the order of the module names."""
     package = import_module("kubesim.api.kinds")
     for module in sorted(iter_modules(package.__path__), key=lambda module: module.name):
-        if module.ispkg or module.name in _NOT_KINDS:
+        if module.ispkg or module.name in _HELPER_MODULES:
             continue
-        found = import_module(f"kubesim.api.kinds.{module.name}")
-        if getattr(found, "GATE", None) == gate:
-            yield found.KIND
+        kind_module = import_module(f"kubesim.api.kinds.{module.name}")
+        if getattr(kind_module, "GATE", None) == gate:
+            yield kind_module.KIND
 
 
 def built_in_kinds() -> KindRegistry:
-    """Every kind of a v1.36 server that is stored."""
-    registry = KindRegistry(_own_kinds())
+    """Return a registry of all kinds that a v1.36 server stores."""
+    registry = KindRegistry(_kinds_from_modules())
     for row in resource_table()["resources"]:
         gvk = (row["group"], row["version"], row["kind"])
-        api_version = f"{gvk[0]}/{gvk[1]}" if gvk[0] else gvk[1]
+        api_version = f"{row['group']}/{row['version']}" if row["group"] else row["version"]
         if "get" in row["verbs"] and "create" in row["verbs"] and gvk not in _VIEWS and not registry.find_gvk(api_version, row["kind"]):
             registry.add(generic_kind(row))
     return registry
 
 
 def kinds_with(kinds: Iterable[Kind], gate: str) -> KindRegistry:
-    """These kinds and those of a feature gate."""
-    return KindRegistry((*kinds, *_own_kinds(gate)))
+    """Return a registry of ``kinds`` plus the kinds that the feature gate enables."""
+    return KindRegistry((*kinds, *_kinds_from_modules(gate)))

@@ -1,14 +1,17 @@
-"""ReplicaSet. Upstream: pkg/registry/apps/replicaset/strategy.go, ValidateReplicaSet in pkg/apis/apps/validation."""
+"""The ReplicaSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/apps/replicaset/strategy.go, ValidateReplicaSet in pkg/apis/apps/validation.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count, selector
+from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS, count_cell, selector_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, not_negative_errors
+from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, changed_spec, fill, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import change, fill, keep_all_but_status, keep_status, map_spec
 from kubesim.api.kinds.parts.workload import replica_status_errors, selector_errors, template_errors
 from kubesim.types import Object
 
@@ -18,7 +21,7 @@ def _default_spec(spec: Object) -> Object:
 
 
 def _default(replica_set: Object) -> Object:
-    return changed_spec(replica_set, _default_spec)
+    return map_spec(replica_set, _default_spec)
 
 
 def _prepare_create(replica_set: Object) -> Object:
@@ -26,10 +29,10 @@ def _prepare_create(replica_set: Object) -> Object:
 
 
 def _spec_errors(spec: Object) -> list[FieldError]:
-    wrong = not_negative_errors(spec.get("replicas"), "spec.replicas")
-    wrong += not_negative_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
-    wrong += selector_errors(spec, "empty selector is invalid for deployment")
-    return wrong + template_errors(spec, "spec.template")
+    errs = negative_value_errors(spec.get("replicas"), "spec.replicas")
+    errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
+    errs += selector_errors(spec, "empty selector is invalid for deployment")
+    return errs + template_errors(spec, "spec.template")
 
 
 def _validate(replica_set: Object) -> Sequence[FieldError]:
@@ -37,8 +40,8 @@ def _validate(replica_set: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
-    return wrong + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
+    errs = metadata_update_errors(new, old)
+    return errs + immutable_errors(new["spec"].get("selector"), old["spec"].get("selector"), "spec.selector")
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
@@ -46,6 +49,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
     update_order="mSu",
     group="apps",
     version="v1",
@@ -64,11 +68,11 @@ KIND = Kind(
     validate_status=_validate_status,
     columns=(
         NAME,
-        Column("Desired", "integer", count("spec", "replicas")),
-        Column("Current", "integer", count("status", "replicas")),
-        Column("Ready", "integer", count("status", "readyReplicas")),
+        Column("Desired", "integer", count_cell("spec", "replicas")),
+        Column("Current", "integer", count_cell("status", "replicas")),
+        Column("Ready", "integer", count_cell("status", "readyReplicas")),
         AGE,
         *TEMPLATE_COLUMNS,
-        Column("Selector", "string", selector("spec", "selector"), 1),
+        Column("Selector", "string", selector_cell("spec", "selector"), priority=1),
     ),
 )

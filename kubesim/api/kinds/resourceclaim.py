@@ -1,4 +1,7 @@
-"""ResourceClaim. Upstream: pkg/apis/resource/validation/validation.go, pkg/registry/resource/resourceclaim/strategy.go."""
+"""The ResourceClaim kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/resource/validation/validation.go, pkg/registry/resource/resourceclaim/strategy.go.
+"""
 
 from collections.abc import Sequence
 
@@ -7,10 +10,10 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.device_status import claim_status_errors
-from kubesim.api.kinds.parts.devices import SPEC, default_spec, spec_errors
+from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
 from kubesim.api.kinds.parts.go_struct import go_text
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, get_in, keep_all_but_bare_status, keep_status, without_status
+from kubesim.api.kinds.parts.shape import change, get_in, keep_all_but_status_and_reset_metadata, keep_status, without_status
 from kubesim.types import Object
 
 
@@ -19,10 +22,10 @@ def _validate(claim: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
-        wrong.append(FieldError("spec", errors.INVALID, f"Invalid value: {go_text(new.get('spec') or {}, SPEC)}: {IMMUTABLE}"))
-    return wrong
+        errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {go_text(new.get('spec') or {}, CLAIM_SPEC_LAYOUT)}: {IMMUTABLE}"))
+    return errs
 
 
 def _state_cell(claim: Object, now_ns: int) -> str:
@@ -36,6 +39,7 @@ def _state_cell(claim: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u).
     update_order="mu",
     group="resource.k8s.io",
     version="v1",
@@ -46,7 +50,7 @@ KIND = Kind(
     default=lambda claim: change(claim, "spec", default_spec),
     prepare_create=without_status,
     prepare_update=keep_status,
-    prepare_status=keep_all_but_bare_status,
+    prepare_status=keep_all_but_status_and_reset_metadata,
     validate=_validate,
     validate_update=_validate_update,
     validate_status=metadata_update_errors,

@@ -1,4 +1,7 @@
-"""ResourceClaimTemplate. Upstream: pkg/apis/resource/validation/validation.go."""
+"""The ResourceClaimTemplate kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/resource/validation/validation.go.
+"""
 
 from collections.abc import Sequence
 
@@ -6,7 +9,7 @@ from kubesim.api import errors, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.devices import SPEC, default_spec, spec_errors
+from kubesim.api.kinds.parts.devices import CLAIM_SPEC_LAYOUT, default_spec, spec_errors
 from kubesim.api.kinds.parts.go_struct import go_values
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, get_in
@@ -15,21 +18,22 @@ from kubesim.types import Object
 
 def _validate(template: Object) -> Sequence[FieldError]:
     metadata = get_in(template, "spec", "metadata") or {}
-    wrong = metadata_errors(template)
-    wrong += names.label_errors(metadata.get("labels"), "spec.metadata.labels")
-    wrong += names.annotation_errors(metadata.get("annotations"), "spec.metadata.annotations")
-    return wrong + spec_errors(get_in(template, "spec", "spec") or {}, "spec.spec")
+    errs = metadata_errors(template)
+    errs += names.label_errors(metadata.get("labels"), "spec.metadata.labels")
+    errs += names.annotation_errors(metadata.get("annotations"), "spec.metadata.annotations")
+    return errs + spec_errors(get_in(template, "spec", "spec") or {}, "spec.spec")
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
-        shown = go_values(get_in(new, "spec", "spec") or {}, SPEC)
-        wrong.append(FieldError("spec", errors.INVALID, f"Invalid value: {shown}: {IMMUTABLE}"))
-    return wrong
+        error_value = go_values(get_in(new, "spec", "spec") or {}, CLAIM_SPEC_LAYOUT)
+        errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u).
     update_order="mu",
     group="resource.k8s.io",
     version="v1",

@@ -1,4 +1,7 @@
-"""ResourceQuota. Upstream: pkg/registry/core/resourcequota/strategy.go, ValidateResourceQuota."""
+"""The ResourceQuota kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/core/resourcequota/strategy.go, ValidateResourceQuota.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -11,7 +14,7 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import amount_errors, is_quota_resource, resource_name_errors
-from kubesim.api.kinds.parts.shape import change, changed_spec, empty_status, get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import change, empty_status, get_in, keep_all_but_status, keep_status, map_spec
 from kubesim.types import Object
 
 SCOPES = (
@@ -23,8 +26,8 @@ SCOPES = (
     "Terminating",
     "VolumeAttributesClass",
 )
-_OF_PODS = frozenset(("pods", "cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"))
-_OF_CLAIMS = frozenset(("persistentvolumeclaims", "requests.storage"))
+_POD_SCOPE_RESOURCES = frozenset(("pods", "cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"))
+_CLAIM_SCOPE_RESOURCES = frozenset(("persistentvolumeclaims", "requests.storage"))
 _ONLY_EXISTS = (
     "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, "
     "ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity"
@@ -32,92 +35,103 @@ _ONLY_EXISTS = (
 
 
 def _default(quota: Object) -> Object:
-    filled = changed_spec(quota, lambda spec: change(spec, "hard", canonical_amounts))
-    return change(filled, "status", lambda status: change(change(status, "hard", canonical_amounts), "used", canonical_amounts))
+    defaulted = map_spec(quota, lambda spec: change(spec, "hard", canonical_amounts))
+    return change(defaulted, "status", lambda status: change(change(status, "hard", canonical_amounts), "used", canonical_amounts))
 
 
-def _hard_errors(amounts: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
+def _resource_list_errors(amounts: Object, path: str) -> list[FieldError]:
+    errs: list[FieldError] = []
     for name in sorted(amounts):
         at = f"{path}[{name}]"
-        wrong += resource_name_errors(name, at)
+        errs += resource_name_errors(name, at)
         if "/" not in name and not is_quota_resource(name):
-            wrong.append(field.invalid(at, name, "must be a standard resource for quota"))
-        wrong += amount_errors(name, amounts[name], at)
-    return wrong
+            errs.append(field.invalid(at, name, "must be a standard resource for quota"))
+        errs += amount_errors(name, amounts[name], at)
+    return errs
 
 
 def _scope_errors(spec: Object) -> list[FieldError]:
-    """Each scope is known, fits the resources and does not contradict another."""
-    scopes, path = spec.get("scopes") or [], "spec.scopes"
-    wrong: list[FieldError] = []
+    """Validate that each scope is supported, can track the quota's resources and does not contradict another scope."""
+    scopes = spec.get("scopes") or []
+    path = "spec.scopes"
+    errs: list[FieldError] = []
     for scope in scopes:
         if scope not in SCOPES:
-            wrong.append(field.invalid(path, scopes, "unsupported scope"))
-        unfit = [name for name in spec.get("hard") or () if _is_unfit(scope, name)]
-        wrong += [field.invalid(path, scopes, "unsupported scope applied to resource")] * len(unfit)
-    return wrong + _conflict_errors(scopes, spec, path)
+            errs.append(field.invalid(path, scopes, "unsupported scope"))
+        untrackable = [name for name in spec.get("hard") or () if _is_untrackable(scope, name)]
+        errs += [field.invalid(path, scopes, "unsupported scope applied to resource")] * len(untrackable)
+    return errs + _conflict_errors(scopes, spec, path)
 
 
 def _conflict_errors(scopes: Sequence[str], spec: Object, path: str) -> list[FieldError]:
     pairs = (("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating"))
-    shown = spec.get("scopes") or None
-    return [field.invalid(path, shown, "conflicting scopes") for pair in pairs if all(scope in scopes for scope in pair)]
+    error_value = spec.get("scopes") or None
+    return [field.invalid(path, error_value, "conflicting scopes") for pair in pairs if all(scope in scopes for scope in pair)]
 
 
-def _is_unfit(scope: str, name: str) -> bool:
-    """Whether a scope cannot track a resource. BestEffort tracks only Pod counts; other Pod scopes also track compute resources."""
+def _is_untrackable(scope: str, name: str) -> bool:
+    """Return whether a scope cannot track a resource. BestEffort tracks only Pod counts; other Pod scopes also track compute resources."""
     if "/" in name or scope not in SCOPES:
         return False
     if scope == "VolumeAttributesClass":
-        return name not in _OF_CLAIMS
-    return name != "pods" if scope == "BestEffort" else name not in _OF_PODS
+        return name not in _CLAIM_SCOPE_RESOURCES
+    return name != "pods" if scope == "BestEffort" else name not in _POD_SCOPE_RESOURCES
 
 
 def _selector_errors(spec: Object) -> list[FieldError]:
-    selector, path = spec.get("scopeSelector"), "spec.scopeSelector.matchExpressions"
-    wrong: list[FieldError] = []
+    selector = spec.get("scopeSelector")
+    path = "spec.scopeSelector.matchExpressions"
+    errs: list[FieldError] = []
     expressions = (selector or {}).get("matchExpressions") or ()
     for expression in expressions:
-        name, operator, values = expression.get("scopeName", ""), expression.get("operator", ""), expression.get("values") or []
+        name = expression.get("scopeName", "")
+        operator = expression.get("operator", "")
+        values = expression.get("values") or []
         if name not in SCOPES:
-            wrong.append(field.invalid(f"{path}.scopeName", name, "unsupported scope"))
-        unfit = [each for each in spec.get("hard") or () if _is_unfit(name, each)]
-        shown = as_struct(selector, "io.k8s.api.core.v1.ScopeSelector")
-        wrong += [field.invalid(path, shown, "unsupported scope applied to resource")] * len(unfit)
+            errs.append(field.invalid(f"{path}.scopeName", name, "unsupported scope"))
+        untrackable = [resource for resource in spec.get("hard") or () if _is_untrackable(name, resource)]
+        error_value = as_struct(selector, "io.k8s.api.core.v1.ScopeSelector")
+        errs += [field.invalid(path, error_value, "unsupported scope applied to resource")] * len(untrackable)
         if name in SCOPES and name not in ("PriorityClass", "VolumeAttributesClass") and operator != "Exists":
-            wrong.append(field.invalid(f"{path}.operator", operator, _ONLY_EXISTS))
+            errs.append(field.invalid(f"{path}.operator", operator, _ONLY_EXISTS))
         if operator in ("In", "NotIn"):
             if not values:
                 detail = "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector"
-                wrong.append(field.required(f"{path}.values", detail))
+                errs.append(field.required(f"{path}.values", detail))
         elif operator in ("Exists", "DoesNotExist"):
             if values:
                 detail = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector"
-                wrong.append(field.invalid(f"{path}.values", values, detail))
+                errs.append(field.invalid(f"{path}.values", values, detail))
         else:
-            wrong.append(field.invalid(f"{path}.operator", operator, "not a valid selector operator"))
-    return wrong + _conflict_errors([expression.get("scopeName", "") for expression in expressions], spec, path)
+            errs.append(field.invalid(f"{path}.operator", operator, "not a valid selector operator"))
+    return errs + _conflict_errors([expression.get("scopeName", "") for expression in expressions], spec, path)
 
 
 def _validate(quota: Object) -> Sequence[FieldError]:
     spec = quota.get("spec") or {}
-    return metadata_errors(quota) + _hard_errors(spec.get("hard") or {}, "spec.hard") + _scope_errors(spec) + _selector_errors(spec)
+    return (
+        metadata_errors(quota) + _resource_list_errors(spec.get("hard") or {}, "spec.hard") + _scope_errors(spec) + _selector_errors(spec)
+    )
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     after, before = get_in(new, "spec", "scopes") or [], get_in(old, "spec", "scopes") or []
-    return wrong + (immutable_errors(after, before, "spec.scopes") if sorted(after) != sorted(before) else [])
+    return errs + (immutable_errors(after, before, "spec.scopes") if sorted(after) != sorted(before) else [])
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong, status = metadata_update_errors(new, old), new.get("status") or {}
-    return wrong + _hard_errors(status.get("hard") or {}, "status.hard") + _hard_errors(status.get("used") or {}, "status.used")
+    errs = metadata_update_errors(new, old)
+    status = new.get("status") or {}
+    return (
+        errs
+        + _resource_list_errors(status.get("hard") or {}, "status.hard")
+        + _resource_list_errors(status.get("used") or {}, "status.used")
+    )
 
 
-def _usage(limits: bool) -> Any:
-    """``name: used/hard`` of the limits, or of everything else."""
+def _usage_cell(limits: bool) -> Any:
+    """Build a cell that shows ``name: used/hard`` for the ``limits.*`` resources, or with ``limits=False`` for all others."""
 
     def cell(quota: Object, now_ns: int) -> str:
         hard, used = get_in(quota, "status", "hard") or {}, get_in(quota, "status", "used") or {}
@@ -127,6 +141,7 @@ def _usage(limits: bool) -> Any:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
     update_order="mSu",
     group="",
     version="v1",
@@ -142,6 +157,6 @@ KIND = Kind(
     validate=_validate,
     validate_update=_validate_update,
     validate_status=_validate_status,
-    columns=(NAME, Column("Request", "string", _usage(False)), Column("Limit", "string", _usage(True)), AGE),
+    columns=(NAME, Column("Request", "string", _usage_cell(limits=False)), Column("Limit", "string", _usage_cell(limits=True)), AGE),
     has_generation=False,
 )

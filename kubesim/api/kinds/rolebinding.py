@@ -1,4 +1,7 @@
-"""RoleBinding. Upstream: pkg/registry/rbac/rolebinding/strategy.go."""
+"""The RoleBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/rbac/rolebinding/strategy.go.
+"""
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.rbac import BINDING_COLUMNS, GROUP, binding_errors, binding_update_errors, default_binding

@@ -1,12 +1,15 @@
-"""RuntimeClass. Upstream: pkg/apis/node/validation/validation.go."""
+"""The RuntimeClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/node/validation/validation.go.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at
-from kubesim.api.kinds.parts.checks import text_errors
+from kubesim.api.kinds.parts.cells import field_cell
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.placement_validation import toleration_errors
@@ -15,15 +18,15 @@ from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 
-def _validate(class_: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(class_, namespaced=False)
-    wrong += text_errors(class_.get("handler", ""), "handler", names.check_dns_label)
-    for name, amount in (get_in(class_, "overhead", "podFixed") or {}).items():
-        wrong += amount_errors(name, amount, f"overhead.podFixed[{name}]")
-    if scheduling := class_.get("scheduling"):
-        wrong += names.label_errors(scheduling.get("nodeSelector"), "scheduling.nodeSelector")
-        wrong += toleration_errors(scheduling.get("tolerations") or (), "scheduling.tolerations")
-    return wrong
+def _validate(runtime_class: Object) -> Sequence[FieldError]:
+    errs = metadata_errors(runtime_class, namespaced=False)
+    errs += syntax_errors(runtime_class.get("handler", ""), "handler", names.check_dns_label)
+    for name, amount in (get_in(runtime_class, "overhead", "podFixed") or {}).items():
+        errs += amount_errors(name, amount, f"overhead.podFixed[{name}]")
+    if scheduling := runtime_class.get("scheduling"):
+        errs += names.label_errors(scheduling.get("nodeSelector"), "scheduling.nodeSelector")
+        errs += toleration_errors(scheduling.get("tolerations") or (), "scheduling.tolerations")
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
@@ -39,7 +42,7 @@ KIND = Kind(
     schema="io.k8s.api.node.v1.RuntimeClass",
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("Handler", "string", at("handler")), AGE),
+    columns=(NAME, Column("Handler", "string", field_cell("handler")), AGE),
     has_generation=False,
     allow_create_on_update=True,
     allow_unconditional_update=False,

@@ -1,4 +1,9 @@
-"""Secret: bytes by key with a type; stringData is merged into data on input. Upstream: ValidateSecret."""
+"""The Secret kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+On input, ``stringData`` is merged into ``data``.
+
+Upstream: ValidateSecret.
+"""
 
 import base64
 from collections.abc import Sequence
@@ -12,46 +17,48 @@ from kubesim.api.kinds.parts.shape import fill
 from kubesim.types import Object
 
 SIZE_MAX = 1024 * 1024
-_KEYS = {
+_REQUIRED_KEYS_BY_TYPE = {
     "kubernetes.io/dockercfg": (".dockercfg",),
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
     "kubernetes.io/ssh-auth": ("ssh-privatekey",),
     "kubernetes.io/tls": ("tls.crt", "tls.key"),
 }
-_CONFIGS = ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson")
+_DOCKER_CONFIG_TYPES = ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson")
 
 
 def _default(secret: Object) -> Object:
-    filled = fill(secret, {"type": "Opaque"})
-    if "stringData" not in filled:
-        return filled
-    texts = {key: base64.b64encode(text.encode()).decode() for key, text in (filled["stringData"] or {}).items()}
-    kept = {key: value for key, value in filled.items() if key != "stringData"}
-    return {**kept, "data": {**(filled.get("data") or {}), **texts}} if texts else kept
+    defaulted = fill(secret, {"type": "Opaque"})
+    if "stringData" not in defaulted:
+        return defaulted
+    encoded = {key: base64.b64encode(text.encode()).decode() for key, text in (defaulted["stringData"] or {}).items()}
+    without_string_data = {key: value for key, value in defaulted.items() if key != "stringData"}
+    return {**without_string_data, "data": {**(defaulted.get("data") or {}), **encoded}} if encoded else without_string_data
 
 
 def _validate(secret: Object) -> Sequence[FieldError]:
     data = secret.get("data") or {}
-    wrong = metadata_errors(secret)
+    errs = metadata_errors(secret)
     for key in data:
-        wrong += [field.invalid(f"data[{key}]", key, message) for message in names.check_config_key(key)]
-    if sum(len(value or "") * 3 // 4 for value in data.values()) > SIZE_MAX:
-        wrong.append(field.too_long("data", SIZE_MAX))
+        errs += [field.invalid(f"data[{key}]", key, message) for message in names.check_config_key(key)]
+    if sum(len(value or "") * 3 // 4 for value in data.values()) > SIZE_MAX:  # the size after base64 decoding
+        errs.append(field.too_long("data", SIZE_MAX))
     type_ = secret.get("type", "")
     if type_ == "kubernetes.io/service-account-token":
         account = (secret["metadata"].get("annotations") or {}).get("kubernetes.io/service-account.name")
         if not account:
-            wrong.append(field.required("metadata.annotations[kubernetes.io/service-account.name]"))
+            errs.append(field.required("metadata.annotations[kubernetes.io/service-account.name]"))
     if type_ == "kubernetes.io/basic-auth" and "username" not in data and "password" not in data:
-        wrong += [field.required("data[username]"), field.required("data[password]")]
+        errs += [field.required("data[username]"), field.required("data[password]")]
     if type_ == "kubernetes.io/ssh-auth":
         data = {key: value for key, value in data.items() if value}
-    wrong += [field.required(f"data[{key}]") for key in _KEYS.get(type_, ()) if key not in data]
-    return wrong + _config_errors(data, _KEYS[type_][0]) if type_ in _CONFIGS else wrong
+    errs += [field.required(f"data[{key}]") for key in _REQUIRED_KEYS_BY_TYPE.get(type_, ()) if key not in data]
+    if type_ in _DOCKER_CONFIG_TYPES:
+        errs += _docker_config_errors(data, _REQUIRED_KEYS_BY_TYPE[type_][0])
+    return errs
 
 
-def _config_errors(data: Object, key: str) -> list[FieldError]:
-    """Docker registry credentials must be a JSON object. Errors do not reveal the content."""
+def _docker_config_errors(data: Object, key: str) -> list[FieldError]:
+    """Validate that Docker registry credentials are a JSON object. The errors do not reveal the content."""
     if key not in data:
         return []
     try:
@@ -60,24 +67,25 @@ def _config_errors(data: Object, key: str) -> list[FieldError]:
         return [field.invalid(f"data[{key}]", "<secret contents redacted>", str(error))]
     if value is None or isinstance(value, dict):
         return []
-    given = {str: "string", bool: "bool", list: "array"}.get(type(value), "number")
-    detail = f"json: cannot unmarshal {given} into Go value of type map[string]interface {{}}"
+    json_type = {str: "string", bool: "bool", list: "array"}.get(type(value), "number")
+    detail = f"json: cannot unmarshal {json_type} into Go value of type map[string]interface {{}}"
     return [field.invalid(f"data[{key}]", "<secret contents redacted>", detail)]
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
-    wrong += immutable_errors(new.get("type"), old.get("type"), "type")
+    errs = metadata_update_errors(new, old)
+    errs += immutable_errors(new.get("type"), old.get("type"), "type")
     if not old.get("immutable"):
-        return wrong
+        return errs
     if not new.get("immutable"):
-        wrong.append(field.forbidden("immutable", "field is immutable when `immutable` is set"))
+        errs.append(field.forbidden("immutable", "field is immutable when `immutable` is set"))
     if (new.get("data") or {}) != (old.get("data") or {}):
-        wrong.append(field.forbidden("data", "field is immutable when `immutable` is set"))
-    return wrong
+        errs.append(field.forbidden("data", "field is immutable when `immutable` is set"))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
     update_order="muMS",
     group="",
     version="v1",

@@ -1,4 +1,6 @@
-"""Defaulting and validation of Services. The apiserver allocates cluster IPs and node ports separately.
+"""The Service kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+The apiserver allocates cluster IPs and node ports separately.
 
 Upstream: pkg/apis/core/v1/defaults.go, ValidateService in pkg/apis/core/validation/validation.go, pkg/registry/core/service/strategy.go.
 """
@@ -8,7 +10,7 @@ from typing import Any
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import balancer_addresses
+from kubesim.api.kinds.parts.cells import load_balancer_addresses
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.service_validation import (
@@ -17,43 +19,46 @@ from kubesim.api.kinds.parts.service_validation import (
     service_status_errors,
     service_update_errors,
 )
-from kubesim.api.kinds.parts.shape import change, change_each, changed_spec, each, fill, get_in, keep_all_but_status, keep_status, without
+from kubesim.api.kinds.parts.shape import change, change_each, fill, get_in, keep_all_but_status, keep_status, map_items, map_spec, without
 from kubesim.api.kinds.parts.table import NONE, labels_text
 from kubesim.types import Object
 
-CLUSTER_IP, NODE_PORT, LOAD_BALANCER, EXTERNAL_NAME = "ClusterIP", "NodePort", "LoadBalancer", "ExternalName"
-_AFFINITY_SECONDS = 10800
+CLUSTER_IP = "ClusterIP"
+NODE_PORT = "NodePort"
+LOAD_BALANCER = "LoadBalancer"
+EXTERNAL_NAME = "ExternalName"
+_DEFAULT_AFFINITY_SECONDS = 10800
 
 
 def _default_port(port: Object) -> Object:
-    filled = fill(port, {"protocol": "TCP"})
-    return filled if filled.get("targetPort") not in (None, "", 0) else {**filled, "targetPort": filled.get("port", 0)}
+    defaulted = fill(port, {"protocol": "TCP"})
+    return defaulted if defaulted.get("targetPort") not in (None, "", 0) else {**defaulted, "targetPort": defaulted.get("port", 0)}
 
 
 def _default_spec(spec: Object) -> Object:
-    filled = fill(spec, {"type": CLUSTER_IP, "sessionAffinity": "None"})
-    filled = change(filled, "ports", lambda ports: each(ports, _default_port))
-    if filled["sessionAffinity"] == "None":
-        filled = without(filled, "sessionAffinityConfig")
-    elif filled["sessionAffinity"] == "ClientIP" and get_in(filled, "sessionAffinityConfig", "clientIP", "timeoutSeconds") is None:
-        filled = {**filled, "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": _AFFINITY_SECONDS}}}
-    if filled["type"] in (NODE_PORT, LOAD_BALANCER) or (filled["type"] == CLUSTER_IP and filled.get("externalIPs")):
-        filled = fill(filled, {"externalTrafficPolicy": "Cluster"})
-    if filled["type"] in (NODE_PORT, LOAD_BALANCER, CLUSTER_IP):
-        filled = fill(filled, {"internalTrafficPolicy": "Cluster"})
-    if filled["type"] == LOAD_BALANCER:
-        filled = fill(filled, {"allocateLoadBalancerNodePorts": True})
-    return filled
+    defaulted = fill(spec, {"type": CLUSTER_IP, "sessionAffinity": "None"})
+    defaulted = change(defaulted, "ports", lambda ports: map_items(ports, _default_port))
+    if defaulted["sessionAffinity"] == "None":
+        defaulted = without(defaulted, "sessionAffinityConfig")
+    elif defaulted["sessionAffinity"] == "ClientIP" and get_in(defaulted, "sessionAffinityConfig", "clientIP", "timeoutSeconds") is None:
+        defaulted = {**defaulted, "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": _DEFAULT_AFFINITY_SECONDS}}}
+    if defaulted["type"] in (NODE_PORT, LOAD_BALANCER) or (defaulted["type"] == CLUSTER_IP and defaulted.get("externalIPs")):
+        defaulted = fill(defaulted, {"externalTrafficPolicy": "Cluster"})
+    if defaulted["type"] in (NODE_PORT, LOAD_BALANCER, CLUSTER_IP):
+        defaulted = fill(defaulted, {"internalTrafficPolicy": "Cluster"})
+    if defaulted["type"] == LOAD_BALANCER:
+        defaulted = fill(defaulted, {"allocateLoadBalancerNodePorts": True})
+    return defaulted
 
 
 def _default(service: Object) -> Object:
-    filled = changed_spec(service, _default_spec)
-    if get_in(filled, "spec", "type") != LOAD_BALANCER or not get_in(filled, "status", "loadBalancer", "ingress"):
-        return filled
-    return change(filled, "status", lambda status: change(status, "loadBalancer", _default_balancer))
+    defaulted = map_spec(service, _default_spec)
+    if get_in(defaulted, "spec", "type") != LOAD_BALANCER or not get_in(defaulted, "status", "loadBalancer", "ingress"):
+        return defaulted
+    return change(defaulted, "status", lambda status: change(status, "loadBalancer", _default_load_balancer))
 
 
-def _default_balancer(balancer: Object) -> Object:
+def _default_load_balancer(balancer: Object) -> Object:
     return change_each(balancer, "ingress", _default_ingress)
 
 
@@ -68,23 +73,23 @@ def _prepare_create(service: Object) -> Object:
 def _ports_cell(service: Object, now_ns: int) -> str:
     texts = []
     for port in get_in(service, "spec", "ports") or ():
-        node = f":{port['nodePort']}" if port.get("nodePort") else ""
-        texts.append(f"{port['port']}{node}/{port.get('protocol', 'TCP')}")
+        node_port_suffix = f":{port['nodePort']}" if port.get("nodePort") else ""
+        texts.append(f"{port['port']}{node_port_suffix}/{port.get('protocol', 'TCP')}")
     return ",".join(texts) or NONE
 
 
-def _external_cell(service: Object, now_ns: int) -> str:
+def _external_ip_cell(service: Object, now_ns: int) -> str:
     spec = service["spec"]
     if spec.get("type") == EXTERNAL_NAME:
         name: str = spec.get("externalName") or ""
         return name
     external = ",".join(spec.get("externalIPs") or ())
     if spec.get("type") == LOAD_BALANCER:
-        return ",".join(filter(None, (*balancer_addresses(service), external))) or "<pending>"
+        return ",".join(filter(None, (*load_balancer_addresses(service), external))) or "<pending>"
     return external or NONE
 
 
-def _field(name: str) -> Any:
+def _spec_field_getter(name: str) -> Any:
     return lambda service: get_in(service, "spec", name) or ""
 
 
@@ -93,7 +98,7 @@ def _validate(service: Object) -> Sequence[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    if cluster_address_errors(new["spec"]):
+    if cluster_address_errors(new["spec"]):  # ``_validate`` reports these, and upstream reports nothing else with them
         return ()
     return [*metadata_update_errors(new, old), *service_update_errors(new["spec"], old["spec"])]
 
@@ -103,6 +108,7 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
     update_order="muMS",
     group="",
     version="v1",
@@ -123,12 +129,12 @@ KIND = Kind(
         NAME,
         Column("Type", "string", lambda service, now_ns: service["spec"].get("type", "")),
         Column("Cluster-IP", "string", lambda service, now_ns: service["spec"].get("clusterIP") or NONE),
-        Column("External-IP", "string", _external_cell),
+        Column("External-IP", "string", _external_ip_cell),
         Column("Port(s)", "string", _ports_cell),
         AGE,
-        Column("Selector", "string", lambda service, now_ns: labels_text(service["spec"].get("selector")), 1),
+        Column("Selector", "string", lambda service, now_ns: labels_text(service["spec"].get("selector")), priority=1),
     ),
-    selectable_fields={"spec.clusterIP": _field("clusterIP"), "spec.type": _field("type")},
+    selectable_fields={"spec.clusterIP": _spec_field_getter("clusterIP"), "spec.type": _spec_field_getter("type")},
     has_generation=False,
     allow_create_on_update=True,
 )

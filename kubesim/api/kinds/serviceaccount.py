@@ -1,5 +1,4 @@
-"""ServiceAccount."""
-
+"""The ServiceAccount kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here."""
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
@@ -8,12 +7,13 @@ from kubesim.api.kinds.parts.shape import change_each
 from kubesim.types import Object
 
 
-def _prepare(account: Object) -> Object:
+def _clean_secret_references(account: Object) -> Object:
     """Keep only the name of each Secret reference (upstream's cleanSecretReferences)."""
     return change_each(account, "secrets", lambda secret: {"name": secret["name"]} if secret.get("name") else {})
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
     update_order="muMS",
     group="",
     version="v1",
@@ -22,8 +22,8 @@ KIND = Kind(
     short_names=("sa",),
     schema="io.k8s.api.core.v1.ServiceAccount",
     subresources=("token",),
-    prepare_create=_prepare,
-    prepare_update=lambda new, old: _prepare(new),
+    prepare_create=_clean_secret_references,
+    prepare_update=lambda new, old: _clean_secret_references(new),
     validate=metadata_errors,
     validate_update=metadata_update_errors,
     columns=(NAME, AGE),

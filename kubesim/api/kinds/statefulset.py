@@ -1,4 +1,7 @@
-"""StatefulSet. Upstream: pkg/registry/apps/statefulset/strategy.go, ValidateStatefulSet in pkg/apis/apps/validation."""
+"""The StatefulSet kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/registry/apps/statefulset/strategy.go, ValidateStatefulSet in pkg/apis/apps/validation.
+"""
 
 from collections.abc import Sequence
 
@@ -7,21 +10,27 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import TEMPLATE_COLUMNS
-from kubesim.api.kinds.parts.checks import choice_errors, text_errors
+from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.claim import claim_spec_errors, default_claim
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, not_above_all_errors
-from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, not_negative_errors
+from kubesim.api.kinds.parts.counts import int_or_percent_errors, is_zero, over_100_percent_errors
+from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, negative_value_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
-from kubesim.api.kinds.parts.shape import change, change_each, changed_spec, fill, get_in, keep_all_but_status, keep_status, without
-from kubesim.api.kinds.parts.workload import available_errors, collision_errors, selector_errors, status_count_errors, template_errors
+from kubesim.api.kinds.parts.shape import change, change_each, fill, get_in, keep_all_but_status, keep_status, map_spec, without
+from kubesim.api.kinds.parts.workload import (
+    available_replicas_errors,
+    collision_count_errors,
+    selector_errors,
+    status_count_errors,
+    template_errors,
+)
 from kubesim.types import Object
 
 ROLLING_UPDATE, ON_DELETE = "RollingUpdate", "OnDelete"
 ORDERED_READY, PARALLEL = "OrderedReady", "Parallel"
-_SPEC = {"replicas": 1, "podManagementPolicy": ORDERED_READY, "revisionHistoryLimit": 10, "updateStrategy": {}}
-_RETENTION = {"whenDeleted": "Retain", "whenScaled": "Retain"}
-_MUTABLE = (
+_SPEC_DEFAULTS = {"replicas": 1, "podManagementPolicy": ORDERED_READY, "revisionHistoryLimit": 10, "updateStrategy": {}}
+_RETENTION_DEFAULTS = {"whenDeleted": "Retain", "whenScaled": "Retain"}
+_MUTABLE_FIELDS = (
     "replicas",
     "ordinals",
     "template",
@@ -30,28 +39,32 @@ _MUTABLE = (
     "persistentVolumeClaimRetentionPolicy",
     "minReadySeconds",
 )
-_FORBIDDEN = (
+_IMMUTABLE_MESSAGE = (
     "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', "
     "'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden"
 )
 
 
 def _default_strategy(strategy: Object) -> Object:
-    filled = fill(strategy, {"type": ROLLING_UPDATE})
-    if filled["type"] != ROLLING_UPDATE:
-        return filled
-    return change(fill(filled, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, {"partition": 0}))
+    defaulted = fill(strategy, {"type": ROLLING_UPDATE})
+    if defaulted["type"] != ROLLING_UPDATE:
+        return defaulted
+    return change(fill(defaulted, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, {"partition": 0}))
 
 
 def _default_spec(spec: Object) -> Object:
-    filled = change(fill(spec, _SPEC), "updateStrategy", _default_strategy)
-    filled = change(fill(filled, {"persistentVolumeClaimRetentionPolicy": _RETENTION}), "persistentVolumeClaimRetentionPolicy", _retention)
-    filled = change_each(filled, "volumeClaimTemplates", _default_claim_template)
-    return change(filled, "template", default_template)
+    defaulted = change(fill(spec, _SPEC_DEFAULTS), "updateStrategy", _default_strategy)
+    defaulted = change(
+        fill(defaulted, {"persistentVolumeClaimRetentionPolicy": _RETENTION_DEFAULTS}),
+        "persistentVolumeClaimRetentionPolicy",
+        _default_retention,
+    )
+    defaulted = change_each(defaulted, "volumeClaimTemplates", _default_claim_template)
+    return change(defaulted, "template", default_template)
 
 
-def _retention(policy: Object) -> Object:
-    return fill(policy, _RETENTION)
+def _default_retention(policy: Object) -> Object:
+    return fill(policy, _RETENTION_DEFAULTS)
 
 
 def _default_claim_template(template: Object) -> Object:
@@ -59,7 +72,7 @@ def _default_claim_template(template: Object) -> Object:
 
 
 def _default(stateful_set: Object) -> Object:
-    return changed_spec(stateful_set, _default_spec)
+    return map_spec(stateful_set, _default_spec)
 
 
 def _prepare_create(stateful_set: Object) -> Object:
@@ -71,19 +84,23 @@ def _prepare_update(new: Object, old: Object) -> Object:
 
 
 def _without_gated_fields(stateful_set: Object, old: Object | None) -> Object:
-    """MaxUnavailableStatefulSet is off: ``maxUnavailable`` goes, unless it is in use (dropStatefulSetDisabledFields)."""
+    """Drop ``maxUnavailable`` unless the old object has it, because the feature gate MaxUnavailableStatefulSet is off.
+
+    Upstream: dropStatefulSetDisabledFields.
+    """
     path = ("spec", "updateStrategy", "rollingUpdate")
     if "maxUnavailable" not in (get_in(stateful_set, *path) or ()) or get_in(old or {}, *path, "maxUnavailable") is not None:
         return stateful_set
-    return changed_spec(
-        stateful_set,
-        lambda spec: change(spec, "updateStrategy", lambda way: change(way, "rollingUpdate", lambda each: without(each, "maxUnavailable"))),
-    )
+    return map_spec(stateful_set, lambda spec: change(spec, "updateStrategy", _without_max_unavailable))
+
+
+def _without_max_unavailable(strategy: Object) -> Object:
+    return change(strategy, "rollingUpdate", lambda rolling: without(rolling, "maxUnavailable"))
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    kept = keep_all_but_status(new, old)
-    return change(kept, "status", lambda status: fill(status, {"replicas": 0, "availableReplicas": 0}))
+    prepared = keep_all_but_status(new, old)
+    return change(prepared, "status", lambda status: fill(status, {"replicas": 0, "availableReplicas": 0}))
 
 
 def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:
@@ -91,37 +108,37 @@ def _strategy_errors(strategy: Object, path: str) -> list[FieldError]:
     if type_ == ON_DELETE:
         if rolling is None:
             return []
-        shown = {"Partition": rolling.get("partition"), "MaxUnavailable": rolling.get("maxUnavailable")}
-        return [field.invalid(f"{path}.rollingUpdate", shown, "only allowed for updateStrategy 'RollingUpdate'")]
+        error_value = {"Partition": rolling.get("partition"), "MaxUnavailable": rolling.get("maxUnavailable")}
+        return [field.invalid(f"{path}.rollingUpdate", error_value, "only allowed for updateStrategy 'RollingUpdate'")]
     if type_ != ROLLING_UPDATE:
-        shown = as_struct(strategy, "io.k8s.api.apps.v1.StatefulSetUpdateStrategy")
-        return [field.invalid(path, shown, f"must be '{ROLLING_UPDATE}' or '{ON_DELETE}'")] if type_ else [field.required(path)]
-    wrong = not_negative_errors((rolling or {}).get("partition"), f"{path}.rollingUpdate.partition")
+        error_value = as_struct(strategy, "io.k8s.api.apps.v1.StatefulSetUpdateStrategy")
+        return [field.invalid(path, error_value, f"must be '{ROLLING_UPDATE}' or '{ON_DELETE}'")] if type_ else [field.required(path)]
+    errs = negative_value_errors((rolling or {}).get("partition"), f"{path}.rollingUpdate.partition")
     unavailable = (rolling or {}).get("maxUnavailable")
     if unavailable is not None:
         at = f"{path}.rollingUpdate.maxUnavailable"
-        wrong += int_or_percent_errors(unavailable, at)
+        errs += int_or_percent_errors(unavailable, at)
         if is_zero(unavailable):
-            wrong.append(field.invalid(at, unavailable, "cannot be 0"))
-        wrong += not_above_all_errors(unavailable, at)
-    return wrong
+            errs.append(field.invalid(at, unavailable, "cannot be 0"))
+        errs += over_100_percent_errors(unavailable, at)
+    return errs
 
 
 def _spec_errors(spec: Object) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     policy = spec.get("podManagementPolicy", "")
     if policy not in (ORDERED_READY, PARALLEL):
         detail = f"must be '{ORDERED_READY}' or '{PARALLEL}'"
-        wrong.append(field.invalid("spec.podManagementPolicy", policy, detail) if policy else field.required("spec.podManagementPolicy"))
-    wrong += _strategy_errors(spec.get("updateStrategy") or {}, "spec.updateStrategy")
+        errs.append(field.invalid("spec.podManagementPolicy", policy, detail) if policy else field.required("spec.podManagementPolicy"))
+    errs += _strategy_errors(spec.get("updateStrategy") or {}, "spec.updateStrategy")
     for name, choice in (spec.get("persistentVolumeClaimRetentionPolicy") or {}).items():
-        wrong += choice_errors(choice, f"spec.persistentVolumeClaimRetentionPolicy.{name}", ("Retain", "Delete"))
-    wrong += not_negative_errors(spec.get("replicas"), "spec.replicas")
-    wrong += not_negative_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
-    wrong += not_negative_errors(get_in(spec, "ordinals", "start"), "spec.ordinals.start")
-    wrong += selector_errors(spec, "empty selector is invalid for statefulset")
-    wrong += template_errors(spec, "spec.template", with_spec=False)
-    return wrong
+        errs += enum_errors(choice, f"spec.persistentVolumeClaimRetentionPolicy.{name}", ("Retain", "Delete"))
+    errs += negative_value_errors(spec.get("replicas"), "spec.replicas")
+    errs += negative_value_errors(spec.get("minReadySeconds"), "spec.minReadySeconds")
+    errs += negative_value_errors(get_in(spec, "ordinals", "start"), "spec.ordinals.start")
+    errs += selector_errors(spec, "empty selector is invalid for statefulset")
+    errs += template_errors(spec, "spec.template", with_spec=False)
+    return errs
 
 
 def _validate(stateful_set: Object) -> Sequence[FieldError]:
@@ -131,27 +148,27 @@ def _validate(stateful_set: Object) -> Sequence[FieldError]:
 def _validate_create(stateful_set: Object) -> Sequence[FieldError]:
     """Validate the immutable fields, which upstream checks only on create."""
     spec = stateful_set["spec"]
-    wrong = text_errors(spec["serviceName"], "spec.serviceName", names.check_dns_label) if spec.get("serviceName") else []
+    errs = syntax_errors(spec["serviceName"], "spec.serviceName", names.check_dns_label) if spec.get("serviceName") else []
     for index, template in enumerate(spec.get("volumeClaimTemplates") or ()):
-        wrong += claim_spec_errors(template.get("spec") or {}, f"spec.volumeClaimTemplates[{index}].spec")
-    return wrong
+        errs += claim_spec_errors(template.get("spec") or {}, f"spec.volumeClaimTemplates[{index}].spec")
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     before, after = old["spec"], new["spec"]
     changed = [name for name in {**before, **after} if before.get(name) != after.get(name)]
-    return wrong if all(name in _MUTABLE for name in changed) else [*wrong, field.forbidden("spec", _FORBIDDEN)]
+    return errs if all(name in _MUTABLE_FIELDS for name in changed) else [*errs, field.forbidden("spec", _IMMUTABLE_MESSAGE)]
 
 
-_COUNTS = ("replicas", "readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
+_STATUS_COUNT_FIELDS = ("replicas", "readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas")
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
-    wrong = status_count_errors(status, (*_COUNTS, "observedGeneration", "collisionCount"), _COUNTS[1:])
-    wrong += available_errors(status, "status.readyReplicas")
-    return wrong + metadata_update_errors(new, old) + collision_errors(new, old)
+    errs = status_count_errors(status, (*_STATUS_COUNT_FIELDS, "observedGeneration", "collisionCount"), _STATUS_COUNT_FIELDS[1:])
+    errs += available_replicas_errors(status, "status.readyReplicas")
+    return errs + metadata_update_errors(new, old) + collision_count_errors(new, old)
 
 
 def _ready_cell(stateful_set: Object, now_ns: int) -> str:
@@ -159,6 +176,7 @@ def _ready_cell(stateful_set: Object, now_ns: int) -> str:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), other fields (S), changes to other fields (u).
     update_order="mSu",
     group="apps",
     version="v1",

@@ -1,12 +1,15 @@
-"""StorageClass. Upstream: pkg/apis/storage/validation/validation.go, pkg/apis/storage/v1/defaults.go."""
+"""The StorageClass kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/storage/validation/validation.go, pkg/apis/storage/v1/defaults.go.
+"""
 
 from collections.abc import Iterable, Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at
-from kubesim.api.kinds.parts.checks import choice_errors, text_errors
+from kubesim.api.kinds.parts.cells import field_cell
+from kubesim.api.kinds.parts.checks import enum_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import fill
@@ -14,83 +17,87 @@ from kubesim.api.meta import annotations_of
 from kubesim.types import Object
 
 PARAMETERS_MAX, PARAMETERS_BYTES_MAX = 512, 256 * 1024
-DEFAULT_MARKS = ("storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class")
+DEFAULT_CLASS_ANNOTATIONS = ("storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class")
 _FORBIDDEN = "updates to {} are forbidden."
 
 
-def _default(storage: Object) -> Object:
-    return fill(storage, {"reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"})
+def _default(storage_class: Object) -> Object:
+    return fill(storage_class, {"reclaimPolicy": "Delete", "volumeBindingMode": "Immediate"})
 
 
-def _validate(storage: Object) -> Sequence[FieldError]:
-    wrong = metadata_errors(storage, namespaced=False)
-    wrong += provisioner_errors(storage.get("provisioner", ""), "provisioner")
-    wrong += parameter_errors(storage.get("parameters") or {})
-    wrong += choice_errors(storage.get("reclaimPolicy"), "reclaimPolicy", ("Delete", "Retain"))
+def _validate(storage_class: Object) -> Sequence[FieldError]:
+    errs = metadata_errors(storage_class, namespaced=False)
+    errs += provisioner_errors(storage_class.get("provisioner", ""), "provisioner")
+    errs += parameter_errors(storage_class.get("parameters") or {})
+    errs += enum_errors(storage_class.get("reclaimPolicy"), "reclaimPolicy", ("Delete", "Retain"))
     modes = ("Immediate", "WaitForFirstConsumer")
-    wrong += choice_errors(storage.get("volumeBindingMode"), "volumeBindingMode", modes, is_required=True)
-    return wrong + _topology_errors(storage.get("allowedTopologies") or ())
+    errs += enum_errors(storage_class.get("volumeBindingMode"), "volumeBindingMode", modes, is_required=True)
+    return errs + _topology_errors(storage_class.get("allowedTopologies") or ())
 
 
 def _topology_errors(terms: Sequence[Object]) -> list[FieldError]:
     """Validate ``allowedTopologies``, which must not repeat a term. Upstream omits the term's index from errors."""
     path = "allowedTopologies"
-    wrong: list[FieldError] = []
-    before: list[dict[str, set[str]]] = []
+    errs: list[FieldError] = []
+    earlier_terms: list[dict[str, set[str]]] = []
     for index, term in enumerate(terms):
-        found: dict[str, set[str]] = {}
+        values_by_key: dict[str, set[str]] = {}
         for number, expression in enumerate(term.get("matchLabelExpressions") or ()):
-            at, key, values = f"{path}.matchLabelExpressions[{number}]", expression.get("key", ""), expression.get("values") or []
-            wrong += [] if values else [field.required(f"{at}.values")]
-            wrong += [field.duplicate(f"{at}.values[{i}]", value) for i, value in enumerate(values) if value in values[:i]]
-            wrong += text_errors(key, f"{at}.key", names.check_qualified_name)
-            wrong += [field.duplicate(f"{at}.key", key)] if key in found else []
-            found[key] = {*values}
-        if found in before:
-            wrong.append(field.duplicate(f"{path}[{index}].matchLabelExpressions", ""))
-        before.append(found)
-    return wrong
+            at = f"{path}.matchLabelExpressions[{number}]"
+            key = expression.get("key", "")
+            values = expression.get("values") or []
+            if not values:
+                errs.append(field.required(f"{at}.values"))
+            errs += [field.duplicate(f"{at}.values[{i}]", value) for i, value in enumerate(values) if value in values[:i]]
+            errs += syntax_errors(key, f"{at}.key", names.check_qualified_name)
+            if key in values_by_key:
+                errs.append(field.duplicate(f"{at}.key", key))
+            values_by_key[key] = {*values}
+        if values_by_key in earlier_terms:
+            errs.append(field.duplicate(f"{path}[{index}].matchLabelExpressions", ""))
+        earlier_terms.append(values_by_key)
+    return errs
 
 
 def provisioner_errors(name: str, path: str) -> list[FieldError]:
     """Validate a provisioner or driver name. It is checked, and shown in errors, in lower case."""
-    return text_errors(name.lower(), path, names.check_qualified_name) if name else [field.required(path)]
+    return syntax_errors(name.lower(), path, names.check_qualified_name) if name else [field.required(path)]
 
 
 def parameter_errors(parameters: Object) -> list[FieldError]:
     """Validate the ``parameters`` of a class."""
     if len(parameters) > PARAMETERS_MAX:
         return [field.too_long("parameters", PARAMETERS_MAX)]
-    wrong = [field.invalid("parameters", key, "field can not be empty.") for key in parameters if not key]
+    errs = [field.invalid("parameters", key, "field can not be empty.") for key in parameters if not key]
     size = sum(len(key) + len(value) for key, value in parameters.items())
-    return [*wrong, field.too_long("parameters", PARAMETERS_BYTES_MAX)] if size > PARAMETERS_BYTES_MAX else wrong
+    return [*errs, field.too_long("parameters", PARAMETERS_BYTES_MAX)] if size > PARAMETERS_BYTES_MAX else errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     for name in ("parameters", "reclaimPolicy"):
         if (new.get(name) or None) != (old.get(name) or None):
-            wrong.append(field.forbidden(name, _FORBIDDEN.format(name)))
-    wrong += immutable_errors(new.get("provisioner"), old.get("provisioner"), "provisioner")
+            errs.append(field.forbidden(name, _FORBIDDEN.format(name)))
+    errs += immutable_errors(new.get("provisioner"), old.get("provisioner"), "provisioner")
     if new.get("volumeBindingMode") != old.get("volumeBindingMode"):
-        wrong.append(field.invalid("volumeBindingMode", new.get("volumeBindingMode"), "field is immutable"))
-    return wrong
+        errs.append(field.invalid("volumeBindingMode", new.get("volumeBindingMode"), "field is immutable"))
+    return errs
 
 
-def is_default(storage: Object) -> bool:
-    """Whether a class is marked as the default."""
-    return any(annotations_of(storage).get(mark) == "true" for mark in DEFAULT_MARKS)
+def is_default(storage_class: Object) -> bool:
+    """Return whether a class is marked as the default."""
+    return any(annotations_of(storage_class).get(annotation) == "true" for annotation in DEFAULT_CLASS_ANNOTATIONS)
 
 
 def default_of(classes: Iterable[Object]) -> Object | None:
-    """The default StorageClass: the newest one marked as default, with ties broken by name."""
-    marked = sorted(filter(is_default, classes), key=lambda found: str(found["metadata"]["name"]))
-    return max(marked, key=lambda found: str(found["metadata"]["creationTimestamp"]), default=None)
+    """Return the default StorageClass: the newest one marked as default, with ties broken by name."""
+    defaults = sorted(filter(is_default, classes), key=lambda candidate: str(candidate["metadata"]["name"]))
+    return max(defaults, key=lambda candidate: str(candidate["metadata"]["creationTimestamp"]), default=None)
 
 
-def _name_cell(storage: Object, now_ns: int) -> str:
-    name: str = storage["metadata"]["name"]
-    return f"{name} (default)" if is_default(storage) else name
+def _name_cell(storage_class: Object, now_ns: int) -> str:
+    name: str = storage_class["metadata"]["name"]
+    return f"{name} (default)" if is_default(storage_class) else name
 
 
 KIND = Kind(
@@ -106,10 +113,10 @@ KIND = Kind(
     validate_update=_validate_update,
     columns=(
         NAME._replace(cell=_name_cell),
-        Column("Provisioner", "string", at("provisioner")),
-        Column("ReclaimPolicy", "string", at("reclaimPolicy")),
-        Column("VolumeBindingMode", "string", at("volumeBindingMode", missing="<unset>")),
-        Column("AllowVolumeExpansion", "string", at("allowVolumeExpansion", missing=False)),
+        Column("Provisioner", "string", field_cell("provisioner")),
+        Column("ReclaimPolicy", "string", field_cell("reclaimPolicy")),
+        Column("VolumeBindingMode", "string", field_cell("volumeBindingMode", missing="<unset>")),
+        Column("AllowVolumeExpansion", "string", field_cell("allowVolumeExpansion", missing=False)),
         AGE,
     ),
     has_generation=False,

@@ -1,4 +1,7 @@
-"""ValidatingAdmissionPolicy. Upstream: pkg/apis/admissionregistration/validation and its defaults."""
+"""The ValidatingAdmissionPolicy kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/admissionregistration/validation and its defaults.
+"""
 
 from collections.abc import Sequence
 
@@ -7,50 +10,53 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.admission_policies import PARAMETER_KIND, environment_of, policy_errors
 from kubesim.api.kinds.parts.admission_rules import default_policy_spec
-from kubesim.api.kinds.parts.cells import size
+from kubesim.api.kinds.parts.cells import length_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.condition_list import condition_list_errors
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import annotation_errors, validation_errors
-from kubesim.api.kinds.parts.shape import changed_spec, keep_all_but_bare_status, keep_status, without_status
+from kubesim.api.kinds.parts.shape import keep_all_but_status_and_reset_metadata, keep_status, map_spec, without_status
 from kubesim.types import Object
 
 ANNOTATIONS_MAX = 20
-_NOTHING_DONE = "validations or auditAnnotations must contain at least one item"
+_EMPTY_POLICY_MESSAGE = "validations or auditAnnotations must contain at least one item"
 
 
 def _default(policy: Object) -> Object:
-    return changed_spec(policy, default_policy_spec)
+    return map_spec(policy, default_policy_spec)
 
 
 def _validate(policy: Object) -> Sequence[FieldError]:
-    spec, environment = policy.get("spec") or {}, environment_of(policy)
-    wrong = policy_errors(policy, environment)
+    spec = policy.get("spec") or {}
+    environment = environment_of(policy)
+    errs = policy_errors(policy, environment)
     validations, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or ()
     if not validations and not annotations:
-        return [*wrong, *(field.required(f"spec.{name}", _NOTHING_DONE) for name in ("validations", "auditAnnotations"))]
+        return [*errs, *(field.required(f"spec.{name}", _EMPTY_POLICY_MESSAGE) for name in ("validations", "auditAnnotations"))]
     for index, validation in enumerate(validations):
-        wrong += validation_errors(validation, environment, f"spec.validations[{index}]")
+        errs += validation_errors(validation, environment, f"spec.validations[{index}]")
     if len(annotations) > ANNOTATIONS_MAX:
-        wrong.append(field.invalid("spec.auditAnnotations", annotations, f"must not have more than {ANNOTATIONS_MAX} auditAnnotations"))
+        errs.append(field.invalid("spec.auditAnnotations", annotations, f"must not have more than {ANNOTATIONS_MAX} auditAnnotations"))
     keys = [annotation.get("key") for annotation in annotations]
     for index, annotation in enumerate(annotations):
         at = f"spec.auditAnnotations[{index}]"
-        wrong += annotation_errors(annotation, policy["metadata"].get("name", ""), environment, at)
+        errs += annotation_errors(annotation, policy["metadata"].get("name", ""), environment, at)
         if keys[index] in keys[:index]:
-            wrong.append(field.duplicate(f"{at}.key", keys[index]))
-    return wrong
+            errs.append(field.duplicate(f"{at}.key", keys[index]))
+    return errs
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    status, wrong = new.get("status") or {}, metadata_update_errors(new, old)
+    status = new.get("status") or {}
+    errs = metadata_update_errors(new, old)
     for index, warning in enumerate((status.get("typeChecking") or {}).get("expressionWarnings") or ()):
         path = f"status.typeChecking.expressionWarnings[{index}]"
-        wrong += [field.required(f"{path}.{name}") for name in ("warning", "fieldRef") if not warning.get(name, "").strip()]
-    return wrong + condition_list_errors(status.get("conditions") or (), "status.conditions")
+        errs += [field.required(f"{path}.{name}") for name in ("warning", "fieldRef") if not warning.get(name, "").strip()]
+    return errs + condition_list_errors(status.get("conditions") or (), "status.conditions")
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",
@@ -62,11 +68,11 @@ KIND = Kind(
     subresources=("status",),
     prepare_create=without_status,
     prepare_update=keep_status,
-    prepare_status=keep_all_but_bare_status,
+    prepare_status=keep_all_but_status_and_reset_metadata,
     validate_status=_validate_status,
     default=_default,
     validate=_validate,
     validate_update=metadata_update_errors,
-    columns=(NAME, Column("Validations", "integer", size("spec", "validations")), PARAMETER_KIND, AGE),
+    columns=(NAME, Column("Validations", "integer", length_cell("spec", "validations")), PARAMETER_KIND, AGE),
     allow_unconditional_update=False,
 )

@@ -1,4 +1,8 @@
-"""ValidatingAdmissionPolicyBinding. Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults."""
+"""The ValidatingAdmissionPolicyBinding kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from
+here.
+
+Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
+"""
 
 from collections.abc import Sequence
 
@@ -6,29 +10,30 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding
-from kubesim.api.kinds.parts.checks import choice_errors
+from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in
 from kubesim.types import Object
 
 
 def _validate(binding: Object) -> Sequence[FieldError]:
-    wrong = binding_errors(binding)
+    errs = binding_errors(binding)
     actions = get_in(binding, "spec", "validationActions") or []
     for index, action in enumerate(actions):
-        wrong += choice_errors(action, f"spec.validationActions[{index}]", ("Audit", "Deny", "Warn"))
+        errs += enum_errors(action, f"spec.validationActions[{index}]", ("Audit", "Deny", "Warn"))
         if action in actions[:index]:
-            wrong.append(field.duplicate(f"spec.validationActions[{index}]", action))
+            errs.append(field.duplicate(f"spec.validationActions[{index}]", action))
     if "Deny" in actions and "Warn" in actions:
-        again = "repeating the same validation failure information in the API response and headers serves no purpose"
-        why = f"must not contain both Deny and Warn ({again})"
-        wrong.append(field.invalid("spec.validationActions", actions, why))
+        explanation = "repeating the same validation failure information in the API response and headers serves no purpose"
+        detail = f"must not contain both Deny and Warn ({explanation})"
+        errs.append(field.invalid("spec.validationActions", actions, detail))
     if not actions:
-        wrong.append(field.required("spec.validationActions", "at least one validation action is required"))
-    return wrong
+        errs.append(field.required("spec.validationActions", "at least one validation action is required"))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",

@@ -1,5 +1,8 @@
-"""ValidatingWebhookConfiguration. Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults."""
+"""The ValidatingWebhookConfiguration kind: its defaults, validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from
+here.
 
+Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults.
+"""
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
@@ -13,6 +16,7 @@ def _default(configuration: Object) -> Object:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S).
     update_order="MS",
     group="admissionregistration.k8s.io",
     version="v1",

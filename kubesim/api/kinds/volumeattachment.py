@@ -1,54 +1,60 @@
-"""VolumeAttachment. Upstream: pkg/apis/storage/validation/validation.go, pkg/registry/storage/volumeattachment/strategy.go."""
+"""The VolumeAttachment kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/storage/validation/validation.go, pkg/registry/storage/volumeattachment/strategy.go.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import errors, field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at
-from kubesim.api.kinds.parts.checks import ID_WRONG, driver_name_errors, text_errors
+from kubesim.api.kinds.parts.cells import field_cell
+from kubesim.api.kinds.parts.checks import ID_RANGE_MESSAGE, driver_name_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.go_struct import Member, go_text
+from kubesim.api.kinds.parts.go_struct import GoField, go_text
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_bare_status, keep_status
+from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status_and_reset_metadata, keep_status
 from kubesim.types import Object
 
 MESSAGE_SIZE_MAX = 1024
-_SOURCE = (Member("persistentVolumeName", "PersistentVolumeName", None), Member("inlineVolumeSpec", "InlineVolumeSpec", None))
-_SPEC = (Member("attacher", "Attacher"), Member("source", "Source", {}, _SOURCE), Member("nodeName", "NodeName"))
+# The Go struct layouts that are needed to print the spec in an error message as upstream does.
+_SOURCE_LAYOUT = (GoField("persistentVolumeName", "PersistentVolumeName", None), GoField("inlineVolumeSpec", "InlineVolumeSpec", None))
+_SPEC_LAYOUT = (GoField("attacher", "Attacher"), GoField("source", "Source", {}, _SOURCE_LAYOUT), GoField("nodeName", "NodeName"))
 
 
 def _validate(attachment: Object) -> Sequence[FieldError]:
     spec = attachment.get("spec") or {}
-    wrong = metadata_errors(attachment, namespaced=False)
-    wrong += driver_name_errors(spec.get("attacher", ""), "spec.attacher")
+    errs = metadata_errors(attachment, namespaced=False)
+    errs += driver_name_errors(spec.get("attacher", ""), "spec.attacher")
     source = spec.get("source") or {}
     volume, inline = source.get("persistentVolumeName"), source.get("inlineVolumeSpec")
     if volume is None and inline is None:
-        wrong.append(field.required("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName"))
+        errs.append(field.required("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName"))
     elif volume is not None and inline is not None:
-        wrong.append(field.forbidden("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName"))
+        errs.append(field.forbidden("spec.source", "must specify exactly one of inlineVolumeSpec and persistentVolumeName"))
     elif volume == "":
-        wrong.append(field.required("spec.source.persistentVolumeName", "must specify non empty persistentVolumeName"))
-    wrong += text_errors(spec.get("nodeName", ""), "spec.nodeName", names.check_dns_subdomain)
+        errs.append(field.required("spec.source.persistentVolumeName", "must specify non empty persistentVolumeName"))
+    errs += syntax_errors(spec.get("nodeName", ""), "spec.nodeName", names.check_dns_subdomain)
     for name in ("attachError", "detachError"):
-        wrong += _volume_error_errors(get_in(attachment, "status", name) or {}, f"status.{name}")
-    return wrong if volume is None else wrong + text_errors(volume, "spec.source.persistentVolumeName", names.check_dns_subdomain)
+        errs += _volume_error_errors(get_in(attachment, "status", name) or {}, f"status.{name}")
+    if volume is None:
+        return errs
+    return errs + syntax_errors(volume, "spec.source.persistentVolumeName", names.check_dns_subdomain)
 
 
-def _volume_error_errors(problem: Object, path: str) -> list[FieldError]:
+def _volume_error_errors(volume_error: Object, path: str) -> list[FieldError]:
     """Validate an ``attachError`` or ``detachError``."""
-    wrong = [field.too_long(f"{path}.message", MESSAGE_SIZE_MAX)] if len(problem.get("message") or "") > MESSAGE_SIZE_MAX else []
-    code = problem.get("errorCode") or 0
-    return [*wrong, field.invalid(f"{path}.errorCode", code, ID_WRONG)] if code < 0 else wrong
+    errs = [field.too_long(f"{path}.message", MESSAGE_SIZE_MAX)] if len(volume_error.get("message") or "") > MESSAGE_SIZE_MAX else []
+    code = volume_error.get("errorCode") or 0
+    return [*errs, field.invalid(f"{path}.errorCode", code, ID_RANGE_MESSAGE)] if code < 0 else errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     if new.get("spec") != old.get("spec"):
-        shown = go_text(new.get("spec") or {}, _SPEC)
-        wrong.append(FieldError("spec", errors.INVALID, f"Invalid value: {shown}: {IMMUTABLE}"))
-    return wrong
+        error_value = go_text(new.get("spec") or {}, _SPEC_LAYOUT)
+        errs.append(FieldError("spec", errors.INVALID, f"Invalid value: {error_value}: {IMMUTABLE}"))
+    return errs
 
 
 def _prepare_create(attachment: Object) -> Object:
@@ -56,6 +62,7 @@ def _prepare_create(attachment: Object) -> Object:
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata (M), other fields (S), changes to other fields (u).
     update_order="MSu",
     group="storage.k8s.io",
     version="v1",
@@ -66,16 +73,16 @@ KIND = Kind(
     subresources=("status",),
     prepare_create=_prepare_create,
     prepare_update=keep_status,
-    prepare_status=keep_all_but_bare_status,
+    prepare_status=keep_all_but_status_and_reset_metadata,
     validate=_validate,
     validate_update=_validate_update,
     validate_status=lambda new, old: _validate(new),
     columns=(
         NAME,
-        Column("Attacher", "string", at("spec", "attacher"), format="name"),
-        Column("PV", "string", at("spec", "source", "persistentVolumeName")),
-        Column("Node", "string", at("spec", "nodeName")),
-        Column("Attached", "boolean", at("status", "attached", missing=False)),
+        Column("Attacher", "string", field_cell("spec", "attacher"), format="name"),
+        Column("PV", "string", field_cell("spec", "source", "persistentVolumeName")),
+        Column("Node", "string", field_cell("spec", "nodeName")),
+        Column("Attached", "boolean", field_cell("status", "attached", missing=False)),
         AGE,
     ),
     has_generation=False,

@@ -1,34 +1,38 @@
-"""VolumeAttributesClass. Upstream: pkg/apis/storage/validation/validation.go."""
+"""The VolumeAttributesClass kind: its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+Upstream: pkg/apis/storage/validation/validation.go.
+"""
 
 from collections.abc import Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.api.kinds.parts.cells import at
+from kubesim.api.kinds.parts.cells import field_cell
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.storageclass import parameter_errors, provisioner_errors
 from kubesim.types import Object
 
 
-def _validate(class_: Object) -> Sequence[FieldError]:
-    parameters = class_.get("parameters") or {}
-    wrong = metadata_errors(class_, namespaced=False) + provisioner_errors(class_.get("driverName", ""), "driverName")
+def _validate(attributes_class: Object) -> Sequence[FieldError]:
+    parameters = attributes_class.get("parameters") or {}
+    errs = metadata_errors(attributes_class, namespaced=False) + provisioner_errors(attributes_class.get("driverName", ""), "driverName")
     if not parameters:
-        wrong.append(field.required("parameters", "must contain at least one key/value pair"))
-    return wrong + parameter_errors(parameters)
+        errs.append(field.required("parameters", "must contain at least one key/value pair"))
+    return errs + parameter_errors(parameters)
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
-    wrong = metadata_update_errors(new, old)
+    errs = metadata_update_errors(new, old)
     for name in ("driverName", "parameters"):
         if new.get(name) != old.get(name):
-            wrong.append(field.forbidden(name, f"updates to {name} are forbidden."))
-    return wrong
+            errs.append(field.forbidden(name, f"updates to {name} are forbidden."))
+    return errs
 
 
 KIND = Kind(
+    # An update reports errors in this order: metadata changes (m), changes to other fields (u), metadata (M), other fields (S).
     update_order="muMS",
     group="storage.k8s.io",
     version="v1",
@@ -39,6 +43,6 @@ KIND = Kind(
     schema="io.k8s.api.storage.v1.VolumeAttributesClass",
     validate=_validate,
     validate_update=_validate_update,
-    columns=(NAME, Column("DriverName", "string", at("driverName")), AGE),
+    columns=(NAME, Column("DriverName", "string", field_cell("driverName")), AGE),
     has_generation=False,
 )

@@ -1,4 +1,6 @@
-"""Workload (v1alpha2, gate GenericWorkload): the templates of the PodGroups that controllers make.
+"""The Workload kind (v1alpha2): its validation and ``kubectl get`` columns. The kind registry loads ``KIND`` from here.
+
+A Workload lists the templates from which controllers create PodGroups. It is served only with the feature gate GenericWorkload.
 
 Upstream: pkg/apis/scheduling/{types.go,validation}, pkg/registry/scheduling/workload/strategy.go.
 """
@@ -17,20 +19,21 @@ TEMPLATES_MAX = 8
 
 
 def _validate(workload: Object) -> Sequence[FieldError]:
-    wrong = [*metadata_errors(workload, namespaced=True)]
-    templates, path = workload["spec"].get("podGroupTemplates") or (), "spec.podGroupTemplates"
+    errs = [*metadata_errors(workload, namespaced=True)]
+    templates = workload["spec"].get("podGroupTemplates") or ()
+    path = "spec.podGroupTemplates"
     if not templates:
-        wrong.append(field.required(path, "must have at least one item"))
+        errs.append(field.required(path, "must have at least one item"))
     if len(templates) > TEMPLATES_MAX:
-        wrong.append(field.too_many(path, len(templates), TEMPLATES_MAX))
+        errs.append(field.too_many(path, len(templates), TEMPLATES_MAX))
     seen: dict[str, None] = {}
     for index, template in enumerate(templates):
         name = template.get("name", "")
         if name in seen:
-            wrong.append(field.duplicate(f"{path}[{index}].name", name))
+            errs.append(field.duplicate(f"{path}[{index}].name", name))
         seen[name] = None
-        wrong += policy_errors(template.get("schedulingPolicy") or {}, f"{path}[{index}].schedulingPolicy")
-    return wrong
+        errs += policy_errors(template.get("schedulingPolicy") or {}, f"{path}[{index}].schedulingPolicy")
+    return errs
 
 
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:

@@ -1,12 +1,14 @@
-"""What validating and mutating admission policies share, and their bindings. Upstream: pkg/apis/admissionregistration/validation."""
+"""Defaults, validation and printer columns shared by validating and mutating admission policies and by their bindings.
 
+Upstream: pkg/apis/admissionregistration/validation.
+"""
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.admission_rules import FAILURE_POLICIES, default_match, match_errors
-from kubesim.api.kinds.parts.cells import at
-from kubesim.api.kinds.parts.checks import choice_errors, required_text_errors, text_errors
+from kubesim.api.kinds.parts.cells import field_cell
+from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors, syntax_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors
@@ -16,63 +18,67 @@ from kubesim.api.selectors import as_go_prints
 from kubesim.types import Object
 
 UNSET = "<unset>"
-MUTABLE = ("*", "CONNECT", "CREATE", "UPDATE")
+MUTATING_OPERATIONS = ("*", "CONNECT", "CREATE", "UPDATE")
 
 
 def policy_errors(policy: Object, environment: Environment) -> list[FieldError]:
     """Validate the fields common to both policy kinds, and add the policy's variables to ``environment``."""
     spec = policy.get("spec") or {}
-    wrong = metadata_errors(policy, namespaced=False)
-    wrong += choice_errors(spec.get("failurePolicy"), "spec.failurePolicy", FAILURE_POLICIES)
+    errs = metadata_errors(policy, namespaced=False)
+    errs += enum_errors(spec.get("failurePolicy"), "spec.failurePolicy", FAILURE_POLICIES)
     if spec.get("paramKind") is not None:
-        wrong += _parameter_kind_errors(spec["paramKind"], "spec.paramKind")
+        errs += _parameter_kind_errors(spec["paramKind"], "spec.paramKind")
     if spec.get("matchConstraints") is None:
-        wrong.append(field.required("spec.matchConstraints"))
+        errs.append(field.required("spec.matchConstraints"))
     else:
-        wrong += match_errors(spec["matchConstraints"], "spec.matchConstraints")
+        errs += match_errors(spec["matchConstraints"], "spec.matchConstraints")
         if not spec["matchConstraints"].get("resourceRules"):
-            wrong.append(field.required("spec.matchConstraints.resourceRules"))
+            errs.append(field.required("spec.matchConstraints.resourceRules"))
     conditions = spec.get("matchConditions") or ()
-    wrong += condition_errors(conditions, "spec.matchConditions", has_params=spec.get("paramKind") is not None)
+    errs += condition_errors(conditions, "spec.matchConditions", has_params=spec.get("paramKind") is not None)
     for index, variable in enumerate(spec.get("variables") or ()):
-        wrong += variable_errors(variable, environment, f"spec.variables[{index}]")
-    return wrong
+        errs += variable_errors(variable, environment, f"spec.variables[{index}]")
+    return errs
 
 
 def environment_of(policy: Object) -> Environment:
-    """The CEL environment of a policy's expressions."""
+    """Return the CEL type environment in which a policy's expressions are checked."""
     spec = policy.get("spec") or {}
     return Environment(spec.get("paramKind") is not None, has_variables=bool(spec.get("variables")))
 
 
 def _parameter_kind_errors(kind: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
-    text, name, at = kind.get("apiVersion", ""), kind.get("kind", ""), f"{path}.apiVersion"
-    group, _, version = text.rpartition("/")
-    if not text:
-        wrong.append(field.required(at))
+    errs: list[FieldError] = []
+    api_version = kind.get("apiVersion", "")
+    name = kind.get("kind", "")
+    at = f"{path}.apiVersion"
+    group, _, version = api_version.rpartition("/")
+    if not api_version:
+        errs.append(field.required(at))
     elif "/" in group:
-        wrong.append(field.invalid(at, text, f"unexpected GroupVersion string: {text}"))
+        errs.append(field.invalid(at, api_version, f"unexpected GroupVersion string: {api_version}"))
     else:
         if group and (problems := names.check_dns_subdomain(group)):
-            wrong.append(field.invalid(at, group, ",".join(problems)))
+            errs.append(field.invalid(at, group, ",".join(problems)))
         if not version:
-            wrong.append(field.invalid(at, text, "version must be specified"))
+            errs.append(field.invalid(at, api_version, "version must be specified"))
         elif problems := names.check_dns_1035_label(version):
-            wrong.append(field.invalid(at, version, ",".join(problems)))
+            errs.append(field.invalid(at, version, ",".join(problems)))
     if not name:
-        wrong.append(field.required(f"{path}.kind"))
+        errs.append(field.required(f"{path}.kind"))
     elif problems := names.check_dns_1035_label(name.lower()):
-        wrong.append(field.invalid(f"{path}.kind", name, f"may have mixed case, but should otherwise match: {','.join(problems)}"))
-    return wrong
+        errs.append(field.invalid(f"{path}.kind", name, f"may have mixed case, but should otherwise match: {','.join(problems)}"))
+    return errs
 
 
 def operation_errors(match: Object | None, path: str) -> list[FieldError]:
-    """Errors for rule operations that a mutating policy does not support."""
+    """Return errors for rule operations that a mutating policy does not support."""
     rules = (match or {}).get("resourceRules") or ()
     operations = [operation for rule in rules for operation in rule.get("operations") or ()]
     return [
-        field.not_supported(f"{path}.resourceRules.operations", operation, MUTABLE) for operation in operations if operation not in MUTABLE
+        field.not_supported(f"{path}.resourceRules.operations", operation, MUTATING_OPERATIONS)
+        for operation in operations
+        if operation not in MUTATING_OPERATIONS
     ]
 
 
@@ -92,25 +98,29 @@ def default_binding(binding: Object) -> Object:
 def binding_errors(binding: Object) -> list[FieldError]:
     """Validate a binding, except for its ``validationActions``."""
     spec = binding.get("spec") or {}
-    wrong = metadata_errors(binding, namespaced=False)
-    wrong += required_text_errors(spec.get("policyName"), "spec.policyName", names.check_dns_subdomain)
+    errs = metadata_errors(binding, namespaced=False)
+    errs += required_syntax_errors(spec.get("policyName"), "spec.policyName", names.check_dns_subdomain)
     if spec.get("paramRef") is not None:
-        wrong += _reference_errors(spec["paramRef"], "spec.paramRef")
-    return wrong if spec.get("matchResources") is None else wrong + match_errors(spec["matchResources"], "spec.matchResources")
+        errs += _reference_errors(spec["paramRef"], "spec.paramRef")
+    if spec.get("matchResources") is not None:
+        errs += match_errors(spec["matchResources"], "spec.matchResources")
+    return errs
 
 
 def _reference_errors(reference: Object, path: str) -> list[FieldError]:
-    name, selector, action = reference.get("name", ""), reference.get("selector"), reference.get("parameterNotFoundAction")
-    wrong = text_errors(name, f"{path}.name", names.check_path_segment)
-    both = "name and selector are mutually exclusive"
+    name = reference.get("name", "")
+    selector = reference.get("selector")
+    action = reference.get("parameterNotFoundAction")
+    errs = syntax_errors(name, f"{path}.name", names.check_path_segment)
+    exclusive_message = "name and selector are mutually exclusive"
     if name and selector is not None:
-        wrong.append(field.forbidden(f"{path}.name", both))
-    wrong += label_selector_errors(selector, f"{path}.selector")
+        errs.append(field.forbidden(f"{path}.name", exclusive_message))
+    errs += label_selector_errors(selector, f"{path}.selector")
     if name and selector is not None:
-        wrong.append(field.forbidden(f"{path}.selector", both))
+        errs.append(field.forbidden(f"{path}.selector", exclusive_message))
     if not name and selector is None:
-        wrong.append(field.required(path, "one of name or selector must be specified"))
-    return wrong + choice_errors(action, f"{path}.parameterNotFoundAction", ("Deny", "Allow"), is_required=True)
+        errs.append(field.required(path, "one of name or selector must be specified"))
+    return errs + enum_errors(action, f"{path}.parameterNotFoundAction", ("Deny", "Allow"), is_required=True)
 
 
 def _parameter_cell(binding: Object, now_ns: int) -> str:
@@ -120,4 +130,9 @@ def _parameter_cell(binding: Object, now_ns: int) -> str:
     return UNSET if reference.get("selector") is None else as_go_prints(reference["selector"])
 
 
-BINDING_COLUMNS = (NAME, Column("PolicyName", "string", at("spec", "policyName")), Column("ParamRef", "string", _parameter_cell), AGE)
+BINDING_COLUMNS = (
+    NAME,
+    Column("PolicyName", "string", field_cell("spec", "policyName")),
+    Column("ParamRef", "string", _parameter_cell),
+    AGE,
+)

@@ -1,4 +1,6 @@
-"""Factories for the cell functions of printer columns."""
+"""Factories for the cell functions of printer columns. A cell function takes an object and the current time, and returns the value that
+``kubectl get`` shows in that column. ``path`` is a sequence of keys into the object.
+"""
 
 from collections.abc import Callable
 from typing import Any
@@ -13,8 +15,8 @@ Cell = Callable[[Object, int], Any]
 SECOND_NS = 1_000_000_000
 
 
-def at(*path: str, missing: Any = "") -> Cell:
-    """The value at a path, or ``missing`` where there is none."""
+def field_cell(*path: str, missing: Any = "") -> Cell:
+    """Build a cell that shows the value at ``path``, or ``missing`` if it is absent."""
 
     def cell(obj: Object, now_ns: int) -> Any:
         value = get_in(obj, *path)
@@ -23,18 +25,18 @@ def at(*path: str, missing: Any = "") -> Cell:
     return cell
 
 
-def count(*path: str) -> Cell:
-    """The number at a path, 0 where there is none."""
-    return at(*path, missing=0)
+def count_cell(*path: str) -> Cell:
+    """Build a cell that shows the number at ``path``, or 0 if it is absent."""
+    return field_cell(*path, missing=0)
 
 
-def size(*path: str) -> Cell:
-    """How many items the list or map at a path has."""
+def length_cell(*path: str) -> Cell:
+    """Build a cell that shows the length of the list or map at ``path``."""
     return lambda obj, now_ns: len(get_in(obj, *path) or ())
 
 
-def age(*path: str, missing: str = UNKNOWN) -> Cell:
-    """How long ago the time at a path is."""
+def time_since_cell(*path: str, missing: str = UNKNOWN) -> Cell:
+    """Build a cell that shows the time elapsed since the timestamp at ``path``."""
 
     def cell(obj: Object, now_ns: int) -> str:
         time = get_in(obj, *path)
@@ -43,15 +45,15 @@ def age(*path: str, missing: str = UNKNOWN) -> Cell:
     return cell
 
 
-def selector(*path: str) -> Cell:
-    """A LabelSelector object as text."""
+def selector_cell(*path: str) -> Cell:
+    """Build a cell that shows the LabelSelector at ``path`` as a string."""
     return lambda obj, now_ns: selector_text(get_in(obj, *path))
 
 
-def balancer_addresses(obj: Object) -> list[str]:
-    """The load balancer IPs and hostnames of a Service or Ingress, sorted and without duplicates."""
+def load_balancer_addresses(obj: Object) -> list[str]:
+    """Return the load balancer IPs and hostnames of a Service or Ingress, sorted and without duplicates."""
     entries = get_in(obj, "status", "loadBalancer", "ingress") or ()
     return sorted({entry.get("ip") or entry.get("hostname") or "" for entry in entries} - {""})
 
 
-TEMPLATE_COLUMNS = (Column("Containers", "string", container_names, 1), Column("Images", "string", container_images, 1))
+TEMPLATE_COLUMNS = (Column("Containers", "string", container_names, priority=1), Column("Images", "string", container_images, priority=1))

@@ -1,4 +1,4 @@
-"""Columns that most kinds have."""
+"""The ``kubectl get`` printer columns that most kinds have."""
 
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.table import age_cell, name_cell

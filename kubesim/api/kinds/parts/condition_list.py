@@ -1,16 +1,19 @@
-"""Conditions of the common type, metav1.Condition. Upstream: ValidateConditions in apimachinery/pkg/apis/meta/v1/validation."""
+"""Validation of status conditions of the standard type, metav1.Condition.
+
+Upstream: ValidateConditions in apimachinery/pkg/apis/meta/v1/validation.
+"""
 
 import re
 from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import text_errors
+from kubesim.api.kinds.parts.checks import syntax_errors
 from kubesim.types import Object
 
 REASON_SIZE_MAX, MESSAGE_SIZE_MAX = 1024, 32 * 1024
 _REASON = "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?"
-_REASON_WRONG = (
+_REASON_MESSAGE = (
     "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', "
     "and must end with an alphanumeric character or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName',  or 'ReasonA,ReasonB',  or "
     f"'ReasonA:ReasonB', regex used for validation is '{_REASON}')"
@@ -18,33 +21,35 @@ _REASON_WRONG = (
 
 
 def condition_list_errors(conditions: Sequence[Object], path: str) -> list[FieldError]:
-    """Errors of all conditions of an object."""
-    wrong: list[FieldError] = []
+    """Validate all conditions of an object."""
+    errs: list[FieldError] = []
     seen: set[str] = set()
     for index, condition in enumerate(conditions):
         type_ = condition.get("type", "")
         if type_ in seen:
-            wrong.append(field.duplicate(f"{path}[{index}].type", type_))
+            errs.append(field.duplicate(f"{path}[{index}].type", type_))
         seen.add(type_)
-        wrong += _condition_errors(condition, f"{path}[{index}]")
-    return wrong
+        errs += _condition_errors(condition, f"{path}[{index}]")
+    return errs
 
 
 def _condition_errors(condition: Object, path: str) -> list[FieldError]:
-    status, reason, generation = condition.get("status", ""), condition.get("reason") or "", condition.get("observedGeneration") or 0
-    wrong = text_errors(condition.get("type", ""), f"{path}.type", names.check_qualified_name)
+    status = condition.get("status", "")
+    reason = condition.get("reason") or ""
+    generation = condition.get("observedGeneration") or 0
+    errs = syntax_errors(condition.get("type", ""), f"{path}.type", names.check_qualified_name)
     if status not in ("False", "True", "Unknown"):
-        wrong.append(field.not_supported(f"{path}.status", status, ("False", "True", "Unknown")))
+        errs.append(field.not_supported(f"{path}.status", status, ("False", "True", "Unknown")))
     if generation < 0:
-        wrong.append(field.invalid(f"{path}.observedGeneration", generation, "must be greater than or equal to zero"))
+        errs.append(field.invalid(f"{path}.observedGeneration", generation, "must be greater than or equal to zero"))
     if not condition.get("lastTransitionTime"):
-        wrong.append(field.required(f"{path}.lastTransitionTime"))
+        errs.append(field.required(f"{path}.lastTransitionTime"))
     if not reason:
-        wrong.append(field.required(f"{path}.reason"))
+        errs.append(field.required(f"{path}.reason"))
     elif not re.fullmatch(_REASON, reason):
-        wrong.append(field.invalid(f"{path}.reason", reason, _REASON_WRONG))
+        errs.append(field.invalid(f"{path}.reason", reason, _REASON_MESSAGE))
     if len(reason) > REASON_SIZE_MAX:
-        wrong.append(field.too_long(f"{path}.reason", REASON_SIZE_MAX))
+        errs.append(field.too_long(f"{path}.reason", REASON_SIZE_MAX))
     if len(condition.get("message") or "") > MESSAGE_SIZE_MAX:
-        wrong.append(field.too_long(f"{path}.message", MESSAGE_SIZE_MAX))
-    return wrong
+        errs.append(field.too_long(f"{path}.message", MESSAGE_SIZE_MAX))
+    return errs

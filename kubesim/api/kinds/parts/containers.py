@@ -7,35 +7,35 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.api.kinds.parts.shape import Transform, change, change_each, each, fill
+from kubesim.api.kinds.parts.shape import Transform, change, change_each, fill, map_items
 from kubesim.types import Object
 
-AMOUNTS_MAX = 4096
-_CONTAINER = {"resources": {}, "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"}
-_PROBE = {"timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3}
-_HTTP_GET = {"path": "/", "scheme": "HTTP"}
-_PORT = {"protocol": "TCP"}
-_FIELD_REF = {"apiVersion": "v1"}
-_GRPC = {"service": ""}
+QUANTITY_CACHE_SIZE = 4096
+_CONTAINER_DEFAULTS = {"resources": {}, "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"}
+_PROBE_DEFAULTS = {"timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3}
+_HTTP_GET_DEFAULTS = {"path": "/", "scheme": "HTTP"}
+_PORT_DEFAULTS = {"protocol": "TCP"}
+_FIELD_REF_DEFAULTS = {"apiVersion": "v1"}
+_GRPC_DEFAULTS = {"service": ""}
 
 
 def default_template_container(container: Object) -> Object:
-    """A container of a Pod template with its defaults."""
+    """Apply the defaults to a container of a Pod template."""
     policy = "Always" if _tag_of(container.get("image", "")) == "latest" else "IfNotPresent"
-    filled = fill(container, {**_CONTAINER, "imagePullPolicy": policy})
+    defaulted = fill(container, {**_CONTAINER_DEFAULTS, "imagePullPolicy": policy})
     for name, default in _DEFAULTERS:
-        if name in filled:
-            filled = change(filled, name, default)
-    return filled
+        if name in defaulted:
+            defaulted = change(defaulted, name, default)
+    return defaulted
 
 
-def with_requests(container: Object) -> Object:
+def default_requests(container: Object) -> Object:
     """Default requests from limits. This applies to Pods, not to templates."""
     return change(container, "resources", requests_from_limits)
 
 
 def _tag_of(image: str) -> str:
-    """The tag of an image reference: "latest" when there is neither tag nor digest."""
+    """Return the tag of an image reference, or "latest" if it has neither a tag nor a digest."""
     if "@" in image:
         head = image.partition("@")[0].rpartition("/")[2]
         return head.partition(":")[2]
@@ -43,32 +43,32 @@ def _tag_of(image: str) -> str:
 
 
 def _default_env(variable: Object) -> Object:
-    return change(variable, "valueFrom", lambda source: change(source, "fieldRef", lambda reference: fill(reference, _FIELD_REF)))
+    return change(variable, "valueFrom", lambda source: change(source, "fieldRef", lambda reference: fill(reference, _FIELD_REF_DEFAULTS)))
 
 
 def _default_handler(handler: Object) -> Object:
-    return change(handler, "httpGet", lambda get: fill(get, _HTTP_GET))
+    return change(handler, "httpGet", lambda get: fill(get, _HTTP_GET_DEFAULTS))
 
 
 def _default_probe(probe: Object) -> Object:
-    filled = fill(_default_handler(probe), _PROBE)
-    return change(filled, "grpc", lambda grpc: fill(grpc, _GRPC))
+    defaulted = fill(_default_handler(probe), _PROBE_DEFAULTS)
+    return change(defaulted, "grpc", lambda grpc: fill(grpc, _GRPC_DEFAULTS))
 
 
 def _default_lifecycle(lifecycle: Object) -> Object:
     return change(change(lifecycle, "postStart", _default_handler), "preStop", _default_handler)
 
 
-def _milli(text: Any) -> str:
-    """Resource amounts are kept to the milli, rounded up."""
+def _round_to_milli(text: Any) -> str:
+    """Return a quantity in canonical form, rounded up to a multiple of 0.001."""
     if not isinstance(text, str):
         return _rounded(text)
-    known = _milli_text(text)
-    return text if known == text else known  # returning the same string object signals no change
+    rounded = _rounded_cached(text)
+    return text if rounded == text else rounded  # returning the same string object signals no change
 
 
-@lru_cache(AMOUNTS_MAX)  # most nodes and containers use the same few amounts
-def _milli_text(text: str) -> str:
+@lru_cache(QUANTITY_CACHE_SIZE)  # most nodes and containers use the same few amounts
+def _rounded_cached(text: str) -> str:
     return _rounded(text)
 
 
@@ -81,29 +81,29 @@ def _rounded(text: Any) -> str:
 
 
 def canonical_resources(resources: Object) -> Object:
-    """Limits and requests in canonical quantities."""
-    return change_each(change_each(resources, "limits", _milli), "requests", _milli)
+    """Convert the limits and requests to canonical quantities."""
+    return change_each(change_each(resources, "limits", _round_to_milli), "requests", _round_to_milli)
 
 
 def canonical_amounts(amounts: Object) -> Object:
-    """A map of quantities in canonical form; the same map when it was."""
-    changed = {name: _milli(amount) for name, amount in amounts.items()}
+    """Convert a map of quantities to canonical form. Return the same map if it is already canonical."""
+    changed = {name: _round_to_milli(amount) for name, amount in amounts.items()}
     return amounts if changed == amounts else changed
 
 
 def requests_from_limits(resources: Object) -> Object:
-    """Requests filled from limits, resource by resource."""
+    """Default each missing request to the limit of the same resource."""
     limits = resources.get("limits")
     if not limits:
         return resources
     requests = resources.get("requests") or {}
-    filled = fill(requests, limits)
-    return resources if filled is resources.get("requests") else {**resources, "requests": filled}
+    defaulted = fill(requests, limits)
+    return resources if defaulted is resources.get("requests") else {**resources, "requests": defaulted}
 
 
 _DEFAULTERS: tuple[tuple[str, Transform], ...] = (
-    ("ports", lambda ports: each(ports, lambda port: fill(port, _PORT))),
-    ("env", lambda variables: each(variables, _default_env)),
+    ("ports", lambda ports: map_items(ports, lambda port: fill(port, _PORT_DEFAULTS))),
+    ("env", lambda variables: map_items(variables, _default_env)),
     *((probe, _default_probe) for probe in ("livenessProbe", "readinessProbe", "startupProbe")),
     ("lifecycle", _default_lifecycle),
     ("resources", canonical_resources),

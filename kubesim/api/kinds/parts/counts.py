@@ -1,10 +1,10 @@
-"""Numbers and percentages: maxSurge, maxUnavailable, minAvailable."""
+"""Helpers for fields that are either an integer or a percentage, such as maxSurge, maxUnavailable and minAvailable."""
 
 from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.metadata import not_negative_errors
+from kubesim.api.kinds.parts.metadata import negative_value_errors
 
 IntOrPercent = int | str
 
@@ -25,19 +25,19 @@ def scaled(value: IntOrPercent | None, total: int, *, round_up: bool) -> int:
 
 
 def int_or_percent_errors(value: Any, path: str) -> list[FieldError]:
-    """A value that is neither a number of at least 0 nor a percentage."""
+    """Validate that a value is a non-negative integer or a percentage."""
     if isinstance(value, str):
         return [field.invalid(path, value, message) for message in names.check_percent(value)]
-    return not_negative_errors(value, path)
+    return negative_value_errors(value, path)
 
 
-def not_above_all_errors(value: Any, path: str) -> list[FieldError]:
-    """A percentage above 100%."""
+def over_100_percent_errors(value: Any, path: str) -> list[FieldError]:
+    """Return an error if the value is a percentage above 100%."""
     if isinstance(value, str) and names.is_percent(value) and int(value[:-1]) > 100:
         return [field.invalid(path, value, "must not be greater than 100%")]
     return []
 
 
 def is_zero(value: IntOrPercent | None) -> bool:
-    """Whether a value is 0 or "0%"."""
+    """Return whether a value is None, 0 or "0%"."""
     return value is None or value == 0 or (isinstance(value, str) and names.is_percent(value) and int(value[:-1]) == 0)

@@ -1,6 +1,7 @@
-"""Cron schedules as upstream reads them (robfig/cron v3, five fields or a descriptor): which minutes match.
+"""Parser for cron schedules, such as a CronJob's ``spec.schedule``. It follows robfig/cron v3, the library that upstream uses.
 
-A field is ``*``, numbers, ranges, steps and names in commas; ``@hourly`` and the like, and ``@every <duration>``.
+A schedule is five fields, a descriptor such as ``@hourly``, or ``@every <duration>``. A field is a comma-separated list of terms. A term
+is ``*``, a number, a month or weekday name, or a range, optionally followed by ``/step``.
 """
 
 import re
@@ -25,6 +26,7 @@ _MONTHS = {
     "dec": 12,
 }
 _DAYS = {"sun": 0, "mon": 1, "tue": 2, "wed": 3, "thu": 4, "fri": 5, "sat": 6}
+# (minimum, maximum, value names) of minute, hour, day of month, month and day of week
 _FIELDS: tuple[tuple[int, int, dict[str, int]], ...] = ((0, 59, {}), (0, 23, {}), (1, 31, {}), (1, 12, _MONTHS), (0, 6, _DAYS))
 _DESCRIPTORS = {
     "@yearly": "0 0 1 1 *",
@@ -38,14 +40,14 @@ _DESCRIPTORS = {
 
 
 class Schedule(NamedTuple):
-    """The sets of a schedule; ``every_seconds`` > 0 replaces them. A star in a day field matters: see ``days_are_and``."""
+    """A parsed schedule: the values that match in each field. For ``@every``, the sets are empty and ``every_seconds`` is set."""
 
     minutes: frozenset[int]
     hours: frozenset[int]
     days: frozenset[int]
     months: frozenset[int]
     weekdays: frozenset[int]
-    days_are_and: bool
+    days_are_and: bool  # a date must match both ``days`` and ``weekdays``, not just one of them; true if either field is a star
     every_seconds: int = 0
 
 
@@ -67,9 +69,9 @@ def parse(text: str) -> Schedule:
     parts = text.split()
     if len(parts) != 5:
         raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]")
-    sets = [_field(part, *bounds) for part, bounds in zip(parts, _FIELDS)]
-    stars = [any(map(_is_star, part.split(","))) for part in parts]
-    return Schedule(sets[0], sets[1], sets[2], sets[3], sets[4], stars[2] or stars[4])
+    minutes, hours, days, months, weekdays = [_parse_field(part, *bounds) for part, bounds in zip(parts, _FIELDS)]
+    _, _, any_day, _, any_weekday = [any(map(_is_star, part.split(","))) for part in parts]
+    return Schedule(minutes, hours, days, months, weekdays, days_are_and=any_day or any_weekday)
 
 
 def _duration_ns(text: str) -> int:
@@ -79,17 +81,17 @@ def _duration_ns(text: str) -> int:
 
 
 def _is_star(term: str) -> bool:
-    """Whether a valid term leaves its field unrestricted: a star with a step above 1 does not."""
+    """Return whether a valid term matches every value of its field. A star with a step above 1 does not."""
     return term.startswith(("*", "?")) and int(term.partition("/")[2] or 1) == 1
 
 
-def _field(text: str, low: int, high: int, known: dict[str, int]) -> frozenset[int]:
-    return frozenset(number for term in text.split(",") if term for number in _term(term, low, high, known))
+def _parse_field(text: str, low: int, high: int, value_names: dict[str, int]) -> frozenset[int]:
+    return frozenset(number for term in text.split(",") if term for number in _parse_term(term, low, high, value_names))
 
 
-def _number(text: str, known: dict[str, int]) -> int:
-    if text.lower() in known:
-        return known[text.lower()]
+def _parse_number(text: str, value_names: dict[str, int]) -> int:
+    if text.lower() in value_names:
+        return value_names[text.lower()]
     if not re.fullmatch(r"[+-]?[0-9]+", text):
         raise ValueError(f'failed to parse int from {text}: strconv.Atoi: parsing "{text}": invalid syntax')
     if len(text.lstrip("+-0")) > 19 or int(text) >= 2**63:
@@ -99,7 +101,7 @@ def _number(text: str, known: dict[str, int]) -> int:
     return int(text)
 
 
-def _term(term: str, low: int, high: int, known: dict[str, int]) -> range:
+def _parse_term(term: str, low: int, high: int, value_names: dict[str, int]) -> range:
     span, slash, step_text = term.partition("/")
     if "/" in step_text:
         raise ValueError(f"too many slashes: {term}")
@@ -109,9 +111,12 @@ def _term(term: str, low: int, high: int, known: dict[str, int]) -> range:
         first, dash, last = span.partition("-")
         if "-" in last:
             raise ValueError(f"too many hyphens: {term}")
-        start = _number(first, known)
-        end = _number(last, known) if dash else high if slash else start
-    step = _number(step_text, {}) if slash else 1
+        start = _parse_number(first, value_names)
+        if dash:
+            end = _parse_number(last, value_names)
+        else:
+            end = high if slash else start  # "N/step" runs from N to the maximum
+    step = _parse_number(step_text, {}) if slash else 1
     if start < low:
         raise ValueError(f"beginning of range ({start}) below minimum ({low}): {term}")
     if end > high:

@@ -7,32 +7,41 @@ from collections.abc import Callable, Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import choice_errors, required_text_errors
+from kubesim.api.kinds.parts.checks import enum_errors, required_syntax_errors
 from kubesim.api.kinds.parts.device_rules import (
     configuration_errors,
-    each_errors,
-    full_name_errors,
-    repetition_errors,
+    duplicate_key_errors,
+    fully_qualified_name_errors,
+    list_item_errors,
     selector_errors,
     toleration_errors,
 )
-from kubesim.api.kinds.parts.go_struct import Member
+from kubesim.api.kinds.parts.go_struct import GoField
 from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.types import Object
 
 REQUESTS_MAX, ALTERNATIVES_MAX = 32, 8
-_EXACT = (
-    Member("deviceClassName", "DeviceClassName"), Member("selectors", "Selectors", None), Member("allocationMode", "AllocationMode"),
-    Member("count", "Count", 0), Member("adminAccess", "AdminAccess", None), Member("tolerations", "Tolerations", None),
-    Member("capacity", "Capacity", None),
+# The Go struct layouts that are needed to print a claim's spec in an error message as upstream does.
+_EXACT_REQUEST_LAYOUT = (
+    GoField("deviceClassName", "DeviceClassName"), GoField("selectors", "Selectors", None), GoField("allocationMode", "AllocationMode"),
+    GoField("count", "Count", 0), GoField("adminAccess", "AdminAccess", None), GoField("tolerations", "Tolerations", None),
+    GoField("capacity", "Capacity", None),
 )  # fmt: skip
-_REQUEST = (Member("name", "Name"), Member("exactly", "Exactly", None, _EXACT), Member("firstAvailable", "FirstAvailable", None))
-_DEVICES = (Member("requests", "Requests", None, _REQUEST), Member("constraints", "Constraints", None), Member("config", "Config", None))
-SPEC = (Member("devices", "Devices", {}, _DEVICES),)
+_REQUEST_LAYOUT = (
+    GoField("name", "Name"),
+    GoField("exactly", "Exactly", None, _EXACT_REQUEST_LAYOUT),
+    GoField("firstAvailable", "FirstAvailable", None),
+)
+_DEVICES_LAYOUT = (
+    GoField("requests", "Requests", None, _REQUEST_LAYOUT),
+    GoField("constraints", "Constraints", None),
+    GoField("config", "Config", None),
+)
+CLAIM_SPEC_LAYOUT = (GoField("devices", "Devices", {}, _DEVICES_LAYOUT),)
 
 
 def default_spec(spec: Object) -> Object:
-    """A request asks for exactly one device unless it says otherwise."""
+    """Apply the defaults to a ResourceClaim spec. By default, a request is for exactly one device."""
     return change(spec, "devices", lambda devices: change_each(devices, "requests", _default_request))
 
 
@@ -43,85 +52,99 @@ def _default_request(request: Object) -> Object:
 def _default_count(request: Object) -> Object:
     request = change_each(request, "tolerations", lambda toleration: fill(toleration, {"operator": "Equal"}))
     mode = request.get("allocationMode") or "ExactCount"
-    filled = request if request.get("allocationMode") else {**request, "allocationMode": mode}
-    return filled if mode != "ExactCount" or filled.get("count") else {**filled, "count": 1}
+    defaulted = request if request.get("allocationMode") else {**request, "allocationMode": mode}
+    return defaulted if mode != "ExactCount" or defaulted.get("count") else {**defaulted, "count": 1}
 
 
 def spec_errors(spec: Object, path: str) -> list[FieldError]:
-    """Errors of a claim's spec."""
-    devices, at = spec.get("devices") or {}, f"{path}.devices"
+    """Validate a ResourceClaim spec: its requests, constraints and configurations."""
+    devices = spec.get("devices") or {}
+    at = f"{path}.devices"
     requests = devices.get("requests") or ()
-    wrong = _named_errors(requests, f"{at}.requests", _request_errors, REQUESTS_MAX)
-    known = request_names(spec)
+    errs = _named_items_errors(requests, f"{at}.requests", _request_errors, REQUESTS_MAX)
+    valid_names = request_names(spec)
 
-    def requests_errors(item: Object, place: str) -> list[FieldError]:
-        chosen = item.get("requests") or ()
-        found = each_errors(chosen, f"{place}.requests", lambda name, where: reference_errors(name, where, known))
-        return found + repetition_errors(chosen, f"{place}.requests")
+    def requests_errors(item: Object, item_path: str) -> list[FieldError]:
+        request_refs = item.get("requests") or ()
+        item_errs = list_item_errors(
+            request_refs, f"{item_path}.requests", lambda name, name_path: reference_errors(name, name_path, valid_names)
+        )
+        return item_errs + duplicate_key_errors(request_refs, f"{item_path}.requests")
 
-    def constraint_errors(constraint: Object, place: str) -> list[FieldError]:
-        found = requests_errors(constraint, place)
+    def constraint_errors(constraint: Object, item_path: str) -> list[FieldError]:
+        item_errs = requests_errors(constraint, item_path)
         for name in ("matchAttribute", "distinctAttribute"):
             if constraint.get(name) is not None:
-                return found + full_name_errors(constraint[name], f"{place}.{name}")
+                return item_errs + fully_qualified_name_errors(constraint[name], f"{item_path}.{name}")
         # upstream uses this message even when none is set
-        why = 'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
-        return [*found, field.required(place, why)]
+        detail = 'exactly one of "matchAttribute" or "distinctAttribute" is required, but multiple fields are set'
+        return [*item_errs, field.required(item_path, detail)]
 
-    wrong += each_errors(devices.get("constraints") or (), f"{at}.constraints", constraint_errors)
+    errs += list_item_errors(devices.get("constraints") or (), f"{at}.constraints", constraint_errors)
     configurations = devices.get("config") or ()
-    return wrong + each_errors(
-        configurations, f"{at}.config", lambda item, place: requests_errors(item, place) + configuration_errors(item, place)
+    return errs + list_item_errors(
+        configurations, f"{at}.config", lambda item, item_path: requests_errors(item, item_path) + configuration_errors(item, item_path)
     )
 
 
-def _named_errors(items: Sequence[Object], path: str, judge: Callable[[Object, str], list[FieldError]], size_max: int) -> list[FieldError]:
-    wrong = each_errors(items, path, judge, size_max)
-    return wrong + (repetition_errors([item.get("name", "") for item in items], path) if len(items) <= size_max else [])
+def _named_items_errors(
+    items: Sequence[Object], path: str, validate_item: Callable[[Object, str], list[FieldError]], size_max: int
+) -> list[FieldError]:
+    """Validate each item of a list, and that the items' names are unique."""
+    errs = list_item_errors(items, path, validate_item, size_max)
+    if len(items) <= size_max:
+        errs += duplicate_key_errors([item.get("name", "") for item in items], path)
+    return errs
 
 
 def _request_errors(request: Object, path: str) -> list[FieldError]:
-    wrong = required_text_errors(request.get("name", ""), f"{path}.name", names.check_dns_label)
-    exactly, first = request.get("exactly"), request.get("firstAvailable") or ()
-    one = "exactly one of `exactly` or `firstAvailable` is required"
-    if exactly is not None and first:
-        return [*wrong, field.invalid(path, None, f"{one}, but multiple fields are set")]
-    if exactly is None and not first:
-        return [*wrong, field.required(path, one)]
+    errs = required_syntax_errors(request.get("name", ""), f"{path}.name", names.check_dns_label)
+    exactly, alternatives = request.get("exactly"), request.get("firstAvailable") or ()
+    detail = "exactly one of `exactly` or `firstAvailable` is required"
+    if exactly is not None and alternatives:
+        return [*errs, field.invalid(path, None, f"{detail}, but multiple fields are set")]
+    if exactly is None and not alternatives:
+        return [*errs, field.required(path, detail)]
     if exactly is not None:
-        return wrong + _exact_errors(exactly, f"{path}.exactly")
-    return wrong + _named_errors(first, f"{path}.firstAvailable", _alternative_errors, ALTERNATIVES_MAX)
+        return errs + _exact_request_errors(exactly, f"{path}.exactly")
+    return errs + _named_items_errors(alternatives, f"{path}.firstAvailable", _alternative_errors, ALTERNATIVES_MAX)
 
 
 def _alternative_errors(request: Object, path: str) -> list[FieldError]:
-    return required_text_errors(request.get("name"), f"{path}.name", names.check_dns_label) + _exact_errors(request, path)
+    return required_syntax_errors(request.get("name"), f"{path}.name", names.check_dns_label) + _exact_request_errors(request, path)
 
 
-def _exact_errors(request: Object, path: str) -> list[FieldError]:
-    wrong = required_text_errors(request.get("deviceClassName"), f"{path}.deviceClassName", names.check_dns_subdomain)
-    wrong += each_errors(request.get("selectors") or (), f"{path}.selectors", selector_errors)
+def _exact_request_errors(request: Object, path: str) -> list[FieldError]:
+    errs = required_syntax_errors(request.get("deviceClassName"), f"{path}.deviceClassName", names.check_dns_subdomain)
+    errs += list_item_errors(request.get("selectors") or (), f"{path}.selectors", selector_errors)
     mode, count = request.get("allocationMode"), request.get("count", 0)
     if mode == "ExactCount" and count <= 0:
-        wrong.append(field.invalid(f"{path}.count", count, "must be greater than zero"))
+        errs.append(field.invalid(f"{path}.count", count, "must be greater than zero"))
     elif mode == "All" and count:
-        wrong.append(field.invalid(f"{path}.count", count, "must not be specified when allocationMode is 'All'"))
-    wrong += choice_errors(mode, f"{path}.allocationMode", ("All", "ExactCount"))
+        errs.append(field.invalid(f"{path}.count", count, "must not be specified when allocationMode is 'All'"))
+    errs += enum_errors(mode, f"{path}.allocationMode", ("All", "ExactCount"))
     tolerations = request.get("tolerations") or ()
-    return wrong + [error for index, each in enumerate(tolerations) for error in toleration_errors(each, f"{path}.tolerations[{index}]")]
+    return errs + [
+        error for index, toleration in enumerate(tolerations) for error in toleration_errors(toleration, f"{path}.tolerations[{index}]")
+    ]
 
 
 def request_names(spec: Object) -> set[str]:
-    """The names of a claim's requests, and ``request/subrequest`` for their alternatives."""
+    """Return the names of a claim's requests, and ``request/subrequest`` for their alternatives."""
     requests = (spec.get("devices") or {}).get("requests") or ()
-    parts = {f"{request.get('name', '')}/{part.get('name', '')}" for request in requests for part in request.get("firstAvailable") or ()}
-    return {request.get("name", "") for request in requests} | parts
+    subrequests = {
+        f"{request.get('name', '')}/{subrequest.get('name', '')}"
+        for request in requests
+        for subrequest in request.get("firstAvailable") or ()
+    }
+    return {request.get("name", "") for request in requests} | subrequests
 
 
-def reference_errors(name: str, path: str, known: set[str]) -> list[FieldError]:
-    """Errors of a reference to one of the ``known`` requests."""
+def reference_errors(name: str, path: str, valid_names: set[str]) -> list[FieldError]:
+    """Validate a reference to a request or subrequest of the claim. ``valid_names`` is the result of ``request_names``."""
     parts = name.split("/")
-    wrong = [error for part in parts for error in required_text_errors(part, path, names.check_dns_label)] if len(parts) <= 2 else []
-    if name not in known:
-        what = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'"
-        wrong.append(field.invalid(path, name, what))
-    return wrong
+    errs = [error for part in parts for error in required_syntax_errors(part, path, names.check_dns_label)] if len(parts) <= 2 else []
+    if name not in valid_names:
+        detail = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'"
+        errs.append(field.invalid(path, name, detail))
+    return errs

@@ -1,6 +1,6 @@
 """Render values as upstream prints internal structs in errors: all fields under their Go names, with null for nil.
 
-A ``Shape`` lists a struct's fields in Go's order: JSON name, Go name, zero value and nested shape.
+A ``StructLayout`` lists the fields of a Go struct in declaration order.
 """
 
 from typing import Any, NamedTuple
@@ -10,35 +10,35 @@ import orjson
 from kubesim.types import Object
 
 
-class Member(NamedTuple):
-    """A field of a struct."""
+class GoField(NamedTuple):
+    """One field of a Go struct."""
 
-    name: str
+    name: str  # in JSON
     go_name: str
-    zero: Any = ""
-    inner: "tuple[Member, ...] | None" = None
+    zero: Any = ""  # the value to print if the field is absent
+    inner: "tuple[GoField, ...] | None" = None  # the layout of a nested struct, or of the items of a list
 
 
-Shape = tuple[Member, ...]
+StructLayout = tuple[GoField, ...]
 
 
-def go_values(value: Any, shape: Shape) -> Any:
-    """The value with Go's names and zeros, as plain data."""
+def go_values(value: Any, layout: StructLayout) -> Any:
+    """Convert a JSON value to dicts and lists that use the Go field names, with zero values for absent fields."""
     if isinstance(value, list):
-        return [go_values(item, shape) for item in value]
+        return [go_values(item, layout) for item in value]
     if not isinstance(value, dict):
         return value
-    found: Object = {}
-    for name, go_name, zero, inner in shape:
+    struct: Object = {}
+    for name, go_name, zero, inner in layout:
         item = value.get(name)
         if item is None:
             item = go_values({}, inner) if inner is not None and zero == {} else zero
         elif inner is not None:
             item = go_values(item, inner)
-        found[go_name] = item
-    return found
+        struct[go_name] = item
+    return struct
 
 
-def go_text(value: Any, shape: Shape) -> str:
-    """The JSON text of a value."""
-    return orjson.dumps(go_values(value, shape)).decode()
+def go_text(value: Any, layout: StructLayout) -> str:
+    """Return the result of ``go_values`` as a JSON string."""
+    return orjson.dumps(go_values(value, layout)).decode()

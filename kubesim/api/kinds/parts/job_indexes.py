@@ -1,15 +1,21 @@
-"""Indexes of an Indexed Job as text, such as "1,3-5". Upstream: validateIndexesFormat in pkg/apis/batch/validation/validation.go."""
+"""Parser for the index lists of an Indexed Job, such as "1,3-5".
+
+Upstream: validateIndexesFormat in pkg/apis/batch/validation/validation.go.
+"""
 
 import re
 
 from kubesim.api.field import quote
 
-Interval = tuple[int, int]
+Interval = tuple[int, int]  # first and last index, inclusive
 _NUMBER = re.compile(r"[-+]?[0-9]+\Z")
 
 
 def parse(text: str, completions: int) -> list[Interval]:
-    """The first and last index of each interval. Raises upstream's ValueError unless they increase and stay below ``completions``."""
+    """Return the first and last index of each interval.
+
+    Raise ValueError with upstream's message unless the indexes increase and stay below ``completions``.
+    """
     intervals: list[Interval] = []
     for part in text.split(",") if text else ():
         first, last = _interval(part, completions)
@@ -37,7 +43,7 @@ def _interval(text: str, completions: int) -> Interval:
 
 
 def overlap(left: str, right: str, completions: int) -> int | None:
-    """The first index that is in both strings. An unparsable string overlaps with nothing."""
+    """Return the first index that is in both strings. An unparsable string overlaps with nothing."""
     try:
         pairs = [(a, b) for a in parse(left, completions) for b in parse(right, completions) if a[0] <= b[1] and b[0] <= a[1]]
     except ValueError:

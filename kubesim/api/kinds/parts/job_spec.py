@@ -9,7 +9,7 @@ from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
 from kubesim.api.kinds.parts import job_indexes
-from kubesim.api.kinds.parts.checks import choice_errors, domain_path_errors, not_negative, text_errors
+from kubesim.api.kinds.parts.checks import domain_path_errors, enum_errors, negative_fields_errors, syntax_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, change_each, fill
@@ -17,13 +17,13 @@ from kubesim.api.kinds.parts.workload import pod_template_errors
 from kubesim.types import Object
 
 NON_INDEXED, INDEXED = "NonIndexed", "Indexed"
-INDEXED_PODS_MAX, MANY_INDEXES_MAX = 100_000, 10_000
-MANAGER_SIZE_MAX, INDEXES_SIZE_MAX = 63, 64 * 1024
+INDEXED_PODS_MAX, LARGE_JOB_PODS_MAX = 100_000, 10_000
+MANAGED_BY_SIZE_MAX, INDEXES_SIZE_MAX = 63, 64 * 1024
 RULES_MAX, EXIT_CODES_MAX = 20, 255
 ACTIONS = ("Count", "FailIndex", "FailJob", "Ignore")
 OPERATORS = ("In", "NotIn")
 SUCCESS_POLICY = "io.k8s.api.batch.v1.SuccessPolicy"
-_COUNTS = (
+_NON_NEGATIVE_FIELDS = (
     "parallelism", "completions", "activeDeadlineSeconds", "backoffLimit", "ttlSecondsAfterFinished", "backoffLimitPerIndex",
     "maxFailedIndexes",
 )  # fmt: skip
@@ -31,28 +31,28 @@ _ONLY_INDEXED = "requires indexed completion mode"
 
 
 def default_job_spec(spec: Object) -> Object:
-    """A Job's spec with its defaults; without completions and parallelism it is one Pod."""
-    filled = spec
+    """Apply the defaults to a Job's spec. If neither completions nor parallelism is set, both become 1."""
+    defaulted = spec
     if spec.get("completions") is None and spec.get("parallelism") is None:
-        filled = fill(filled, {"completions": 1})
-    unlimited = 2**31 - 1 if spec.get("backoffLimitPerIndex") is not None else 6
+        defaulted = fill(defaulted, {"completions": 1})
+    backoff_limit = 2**31 - 1 if spec.get("backoffLimitPerIndex") is not None else 6
     replacement = "Failed" if spec.get("podFailurePolicy") is not None else "TerminatingOrFailed"
-    filled = fill(
-        filled,
+    defaulted = fill(
+        defaulted,
         {
             "parallelism": 1,
-            "backoffLimit": unlimited,
+            "backoffLimit": backoff_limit,
             "manualSelector": False,
             "completionMode": NON_INDEXED,
             "suspend": False,
             "podReplacementPolicy": replacement,
         },
     )
-    return default_job_parts(filled)
+    return default_job_nested_fields(defaulted)
 
 
-def default_job_parts(spec: Object) -> Object:
-    """The defaults within the parts of a Job's spec, which a CronJob's template has as well."""
+def default_job_nested_fields(spec: Object) -> Object:
+    """Apply the defaults to the Pod failure policy and the Pod template. A CronJob's Job template gets only these."""
     if spec.get("podFailurePolicy") is not None:
         spec = change(spec, "podFailurePolicy", lambda policy: change_each(policy, "rules", _default_rule))
     return change(spec, "template", default_template)
@@ -63,25 +63,25 @@ def _default_rule(rule: Object) -> Object:
 
 
 def job_spec_errors(spec: Object, path: str) -> list[FieldError]:
-    """Errors of a Job's spec at ``path``, but for the selector (see ValidateJobSpec)."""
-    wrong = not_negative(spec, path, _COUNTS)
+    """Validate a Job's spec at ``path``, except for the selector (see ValidateJobSpec)."""
+    errs = negative_fields_errors(spec, path, _NON_NEGATIVE_FIELDS)
     if spec.get("maxFailedIndexes") is not None and spec.get("backoffLimitPerIndex") is None:
-        wrong.append(field.required(f"{path}.backoffLimitPerIndex", "when maxFailedIndexes is specified"))
+        errs.append(field.required(f"{path}.backoffLimitPerIndex", "when maxFailedIndexes is specified"))
     manager = spec.get("managedBy")
     if manager is not None:
-        wrong += domain_path_errors(manager, f"{path}.managedBy")
-        if len(manager) > MANAGER_SIZE_MAX:
-            wrong.append(field.too_long(f"{path}.managedBy", MANAGER_SIZE_MAX))
-    wrong += choice_errors(spec.get("completionMode"), f"{path}.completionMode", (NON_INDEXED, INDEXED))
-    wrong += _indexed_errors(spec, path) if spec.get("completionMode") == INDEXED else _not_indexed_errors(spec, path)
+        errs += domain_path_errors(manager, f"{path}.managedBy")
+        if len(manager) > MANAGED_BY_SIZE_MAX:
+            errs.append(field.too_long(f"{path}.managedBy", MANAGED_BY_SIZE_MAX))
+    errs += enum_errors(spec.get("completionMode"), f"{path}.completionMode", (NON_INDEXED, INDEXED))
+    errs += _indexed_errors(spec, path) if spec.get("completionMode") == INDEXED else _not_indexed_errors(spec, path)
     if spec.get("podFailurePolicy") is not None:
-        wrong += _failure_policy_errors(spec, f"{path}.podFailurePolicy")
+        errs += _failure_policy_errors(spec, f"{path}.podFailurePolicy")
     if spec.get("successPolicy") is not None:
-        wrong += _success_policy_errors(spec, f"{path}.successPolicy")
+        errs += _success_policy_errors(spec, f"{path}.successPolicy")
     replacements = ("Failed",) if spec.get("podFailurePolicy") is not None else ("Failed", "TerminatingOrFailed")
-    wrong += choice_errors(spec.get("podReplacementPolicy"), f"{path}.podReplacementPolicy", replacements)
-    wrong += pod_template_errors(spec.get("template") or {}, f"{path}.template")
-    return wrong + _restart_errors(spec, f"{path}.template.spec.restartPolicy")
+    errs += enum_errors(spec.get("podReplacementPolicy"), f"{path}.podReplacementPolicy", replacements)
+    errs += pod_template_errors(spec.get("template") or {}, f"{path}.template")
+    return errs + _restart_errors(spec, f"{path}.template.spec.restartPolicy")
 
 
 def _not_indexed_errors(spec: Object, path: str) -> list[FieldError]:
@@ -93,58 +93,61 @@ def _not_indexed_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 def _indexed_errors(spec: Object, path: str) -> list[FieldError]:
-    wrong: list[FieldError] = []
-    completions, pods, failed = spec.get("completions"), spec.get("parallelism") or 0, spec.get("maxFailedIndexes")
+    errs: list[FieldError] = []
+    completions = spec.get("completions")
+    parallelism = spec.get("parallelism") or 0
+    max_failed = spec.get("maxFailedIndexes")
     if completions is None:
-        wrong.append(field.required(f"{path}.completions", "when completion mode is Indexed"))
-    if pods > INDEXED_PODS_MAX:
+        errs.append(field.required(f"{path}.completions", "when completion mode is Indexed"))
+    if parallelism > INDEXED_PODS_MAX:
         detail = f"must be less than or equal to {INDEXED_PODS_MAX} when completion mode is Indexed"
-        wrong.append(field.invalid(f"{path}.parallelism", pods, detail))
-    if failed is not None and completions is not None and failed > completions:
-        wrong.append(field.invalid(f"{path}.maxFailedIndexes", failed, "must be less than or equal to completions"))
-    if failed is not None and failed > INDEXED_PODS_MAX:
-        wrong.append(field.invalid(f"{path}.maxFailedIndexes", failed, f"must be less than or equal to {INDEXED_PODS_MAX}"))
+        errs.append(field.invalid(f"{path}.parallelism", parallelism, detail))
+    if max_failed is not None and completions is not None and max_failed > completions:
+        errs.append(field.invalid(f"{path}.maxFailedIndexes", max_failed, "must be less than or equal to completions"))
+    if max_failed is not None and max_failed > INDEXED_PODS_MAX:
+        errs.append(field.invalid(f"{path}.maxFailedIndexes", max_failed, f"must be less than or equal to {INDEXED_PODS_MAX}"))
     if (completions or 0) <= INDEXED_PODS_MAX or spec.get("backoffLimitPerIndex") is None:
-        return wrong
-    if failed is None:
-        wrong.append(field.required(f"{path}.maxFailedIndexes", f"must be specified when completions is above {INDEXED_PODS_MAX}"))
-    for name, count in (("parallelism", pods), ("maxFailedIndexes", failed or 0)):
-        if count > MANY_INDEXES_MAX:
+        return errs
+    if max_failed is None:
+        errs.append(field.required(f"{path}.maxFailedIndexes", f"must be specified when completions is above {INDEXED_PODS_MAX}"))
+    for name, count in (("parallelism", parallelism), ("maxFailedIndexes", max_failed or 0)):
+        if count > LARGE_JOB_PODS_MAX:
             when = f"when completions are above {INDEXED_PODS_MAX} and used with backoff limit per index"
-            wrong.append(field.invalid(f"{path}.{name}", count, f"must be less than or equal to {MANY_INDEXES_MAX} {when}"))
-    return wrong
+            errs.append(field.invalid(f"{path}.{name}", count, f"must be less than or equal to {LARGE_JOB_PODS_MAX} {when}"))
+    return errs
 
 
-def _one_of(values: Sequence[str]) -> str:
+def _valid_values_message(values: Sequence[str]) -> str:
     return f"valid values: [{' '.join(field.quote(value) for value in values)}]"
 
 
 def _failure_policy_errors(spec: Object, path: str) -> list[FieldError]:
     rules = spec["podFailurePolicy"].get("rules") or ()
-    wrong = [field.too_many(f"{path}.rules", len(rules), RULES_MAX)] if len(rules) > RULES_MAX else []
+    errs = [field.too_many(f"{path}.rules", len(rules), RULES_MAX)] if len(rules) > RULES_MAX else []
     for index, rule in enumerate(rules):
-        at, action = f"{path}.rules[{index}]", rule.get("action", "")
+        at = f"{path}.rules[{index}]"
+        action = rule.get("action", "")
         if not action:
-            wrong.append(field.required(f"{at}.action", _one_of(ACTIONS)))
+            errs.append(field.required(f"{at}.action", _valid_values_message(ACTIONS)))
         elif action == "FailIndex" and spec.get("backoffLimitPerIndex") is None:
-            wrong.append(field.invalid(f"{at}.action", action, "requires the backoffLimitPerIndex to be set"))
+            errs.append(field.invalid(f"{at}.action", action, "requires the backoffLimitPerIndex to be set"))
         elif action not in ACTIONS:
-            wrong.append(field.not_supported(f"{at}.action", action, ACTIONS))
+            errs.append(field.not_supported(f"{at}.action", action, ACTIONS))
         if rule.get("onExitCodes") is not None:
-            wrong += _exit_code_errors(rule["onExitCodes"], spec, f"{at}.onExitCodes")
+            errs += _exit_code_errors(rule["onExitCodes"], spec, f"{at}.onExitCodes")
         patterns = rule.get("onPodConditions") or ()
         if len(patterns) > RULES_MAX:
-            wrong.append(field.too_many(f"{at}.onPodConditions", len(patterns), RULES_MAX))
+            errs.append(field.too_many(f"{at}.onPodConditions", len(patterns), RULES_MAX))
         for number, pattern in enumerate(patterns):
-            place = f"{at}.onPodConditions[{number}]"
-            wrong += text_errors(pattern.get("type", ""), f"{place}.type", names.check_qualified_name)
-            wrong += choice_errors(pattern.get("status"), f"{place}.status", ("False", "True", "Unknown"))
-        given = [rule.get("onExitCodes") is not None, bool(patterns)]
-        if all(given):
-            wrong.append(field.invalid(at, field.OMITTED, "specifying both OnExitCodes and OnPodConditions is not supported"))
-        elif not any(given):
-            wrong.append(field.invalid(at, field.OMITTED, "specifying one of OnExitCodes and OnPodConditions is required"))
-    return wrong
+            pattern_path = f"{at}.onPodConditions[{number}]"
+            errs += syntax_errors(pattern.get("type", ""), f"{pattern_path}.type", names.check_qualified_name)
+            errs += enum_errors(pattern.get("status"), f"{pattern_path}.status", ("False", "True", "Unknown"))
+        triggers_set = [rule.get("onExitCodes") is not None, bool(patterns)]
+        if all(triggers_set):
+            errs.append(field.invalid(at, field.OMITTED, "specifying both OnExitCodes and OnPodConditions is not supported"))
+        elif not any(triggers_set):
+            errs.append(field.invalid(at, field.OMITTED, "specifying one of OnExitCodes and OnPodConditions is required"))
+    return errs
 
 
 def _success_policy_errors(spec: Object, path: str) -> list[FieldError]:
@@ -152,63 +155,64 @@ def _success_policy_errors(spec: Object, path: str) -> list[FieldError]:
     if spec.get("completionMode") != INDEXED:
         return [field.invalid(path, as_struct(policy, SUCCESS_POLICY), _ONLY_INDEXED)]
     rules = policy.get("rules") or ()
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     if not rules:
-        wrong.append(field.required(f"{path}.rules", "at least one rules must be specified when the successPolicy is specified"))
+        errs.append(field.required(f"{path}.rules", "at least one rules must be specified when the successPolicy is specified"))
     if len(rules) > RULES_MAX:
-        wrong.append(field.too_many(f"{path}.rules", len(rules), RULES_MAX))
+        errs.append(field.too_many(f"{path}.rules", len(rules), RULES_MAX))
     for index, rule in enumerate(rules):
-        wrong += _success_rule_errors(rule, spec.get("completions") or 0, f"{path}.rules[{index}]")
-    return wrong
+        errs += _success_rule_errors(rule, spec.get("completions") or 0, f"{path}.rules[{index}]")
+    return errs
 
 
 def _success_rule_errors(rule: Object, completions: int, path: str) -> list[FieldError]:
     count, indexes = rule.get("succeededCount"), rule.get("succeededIndexes")
     if count is None and indexes is None:
         return [field.required(path, "at least one of succeededCount or succeededIndexes must be specified")]
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     total = 0
     if indexes is not None:
         if len(indexes) > INDEXES_SIZE_MAX:
-            wrong.append(field.too_long(f"{path}.succeededIndexes", INDEXES_SIZE_MAX))
+            errs.append(field.too_long(f"{path}.succeededIndexes", INDEXES_SIZE_MAX))
         try:
             total = sum(last - first + 1 for first, last in job_indexes.parse(indexes, completions))
         except ValueError as error:
-            wrong.append(field.invalid(f"{path}.succeededIndexes", indexes, f"error parsing succeededIndexes: {error}"))
+            errs.append(field.invalid(f"{path}.succeededIndexes", indexes, f"error parsing succeededIndexes: {error}"))
     if count is not None:
-        wrong += not_negative(rule, path, ("succeededCount",))
-        of_all = (completions, "the number of specified completions")
-        of_rule = (total, "the number of indexes in the specified succeededIndexes field")
-        for most, what in (of_all,) if indexes is None else (of_all, of_rule):
-            if count > most:
-                wrong.append(field.invalid(f"{path}.succeededCount", count, f"must be less than or equal to {most} ({what})"))
-    return wrong
+        errs += negative_fields_errors(rule, path, ("succeededCount",))
+        completions_bound = (completions, "the number of specified completions")
+        indexes_bound = (total, "the number of indexes in the specified succeededIndexes field")
+        bounds = (completions_bound,) if indexes is None else (completions_bound, indexes_bound)
+        for bound, description in bounds:
+            if count > bound:
+                errs.append(field.invalid(f"{path}.succeededCount", count, f"must be less than or equal to {bound} ({description})"))
+    return errs
 
 
 def _exit_code_errors(codes: Object, spec: Object, path: str) -> list[FieldError]:
     operator = codes.get("operator", "")
-    wrong = choice_errors(operator, f"{path}.operator", OPERATORS)
+    errs = enum_errors(operator, f"{path}.operator", OPERATORS)
     if not operator:
-        wrong.append(field.required(f"{path}.operator", _one_of(OPERATORS)))
+        errs.append(field.required(f"{path}.operator", _valid_values_message(OPERATORS)))
     template = ((spec.get("template") or {}).get("spec")) or {}
     containers = [container.get("name") for container in [*(template.get("containers") or ()), *(template.get("initContainers") or ())]]
     name = codes.get("containerName")
     if name is not None and name not in containers:
         detail = "must be one of the container or initContainer names in the pod template"
-        wrong.append(field.invalid(f"{path}.containerName", name, detail))
+        errs.append(field.invalid(f"{path}.containerName", name, detail))
     values: Sequence[int] = codes.get("values") or ()
     if not values:
-        wrong.append(field.invalid(f"{path}.values", codes.get("values"), "at least one value is required"))
+        errs.append(field.invalid(f"{path}.values", codes.get("values"), "at least one value is required"))
     if len(values) > EXIT_CODES_MAX:
-        wrong.append(field.too_many(f"{path}.values", len(values), EXIT_CODES_MAX))
+        errs.append(field.too_many(f"{path}.values", len(values), EXIT_CODES_MAX))
     for index, value in enumerate(values):
         if operator == "In" and value == 0:
-            wrong.append(field.invalid(f"{path}.values[{index}]", value, "must not be 0 for the In operator"))
+            errs.append(field.invalid(f"{path}.values[{index}]", value, "must not be 0 for the In operator"))
         if value in values[:index]:
-            wrong.append(field.duplicate(f"{path}.values[{index}]", value))
+            errs.append(field.duplicate(f"{path}.values[{index}]", value))
     if list(values) != sorted(values):
-        wrong.append(field.invalid(f"{path}.values", list(values), "must be ordered"))
-    return wrong
+        errs.append(field.invalid(f"{path}.values", list(values), "must be ordered"))
+    return errs
 
 
 def _restart_errors(spec: Object, path: str) -> list[FieldError]:
@@ -223,6 +227,6 @@ def _restart_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 def job_selector_errors(spec: Object, path: str) -> list[FieldError]:
-    """A selector that is missing or malformed."""
+    """Return errors if the selector is missing or malformed."""
     selector = spec.get("selector")
     return [field.required(f"{path}.selector")] if selector is None else label_selector_errors(selector, f"{path}.selector")

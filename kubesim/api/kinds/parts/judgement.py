@@ -1,9 +1,7 @@
-"""Run a kind's create and update validation in upstream's order. Upstream's duplicate errors are kept, because clients see them.
+"""Run a kind's validation functions for a create, an update or a status update, and return the errors in upstream's order.
 
-Upstream: BeforeUpdate in apiserver/pkg/registry/rest/update.go runs the common validation, then the kind's strategy, which may validate the
-metadata or the whole object again. ``Kind.update_order`` has one letter per step: M and S are the metadata errors and the other errors of
-``validate``; m and u are those of ``validate_update``. A step may repeat or be absent. Without S, ``validate_update`` validates the whole
-object, because its errors depend on the old one.
+Upstream (BeforeUpdate in apiserver/pkg/registry/rest/update.go) runs the common metadata validation and then the kind's strategy, which may
+validate the metadata or the whole object again. The resulting duplicate errors are kept, because clients see them.
 """
 
 from collections.abc import Callable, Sequence
@@ -17,48 +15,58 @@ from kubesim.types import Object
 
 
 def create_errors(kind: Kind, obj: Object) -> Sequence[FieldError]:
-    """Errors of a new object."""
+    """Validate a new object."""
     errors = kind.validate(obj)
     return errors if kind.validate_create is None else [*errors, *kind.validate_create(obj)]
 
 
 def update_errors(kind: Kind, new: Object, old: Object) -> Sequence[FieldError]:
-    """Errors of a change of an object through its main resource."""
-    whole = kind.validate(new)
-    change = kind.validate_update(new, old)
-    if not whole and not change:
+    """Validate an update of the main resource.
+
+    ``kind.update_order`` has one letter per group of errors. M and S are the metadata errors and the other errors of ``validate``;
+    m and u are those of ``validate_update``. A letter may repeat or be absent. A kind omits S if the errors in its fields depend on
+    the old object; its ``validate_update`` then reports them.
+    """
+    object_errors = kind.validate(new)
+    change_errors = kind.validate_update(new, old)
+    if not object_errors and not change_errors:
         return ()
-    return common_errors(kind, new, old) + [
-        error
-        for letter in kind.update_order
-        for error in (whole if letter in "MS" else change)
-        if error.field.startswith("metadata.") is (letter in "Mm")
-    ]
+    errors = common_errors(kind, new, old)
+    for letter in kind.update_order:
+        candidates = object_errors if letter in "MS" else change_errors
+        is_metadata_group = letter in "Mm"
+        errors += [error for error in candidates if error.field.startswith("metadata.") is is_metadata_group]
+    return errors
 
 
-Judge = Callable[[Object], Sequence[FieldError]]
+Validator = Callable[[Object], Sequence[FieldError]]
 
 
-def reworded(errors: Sequence[FieldError], judge: Judge, obj: Object, decoded: Object | None) -> Sequence[FieldError]:
-    """Render the errors again with the empty lists and maps that the client sent, which Go distinguishes from nil."""
+def reworded(errors: Sequence[FieldError], validate: Validator, obj: Object, decoded: Object | None) -> Sequence[FieldError]:
+    """Return ``errors`` with messages that show the empty lists and maps that the client sent, which Go prints differently from nil.
+
+    ``decoded`` is the request's object with those empty values, which ``obj`` lacks. They are restored and ``validate`` runs again.
+    If that changes which errors occur, the original errors are returned.
+    """
     if not errors or decoded is None:
         return errors
-    again = judge(with_empty(obj, decoded))
-    return again if [(error.field, error.reason) for error in again] == [(error.field, error.reason) for error in errors] else errors
+    revalidated = validate(_restore_empty_collections(obj, decoded))
+    are_same_errors = [(error.field, error.reason) for error in revalidated] == [(error.field, error.reason) for error in errors]
+    return revalidated if are_same_errors else errors
 
 
-def with_empty(obj: Any, decoded: Any) -> Any:
-    """``obj`` with the empty lists and maps of ``decoded`` restored where it lacks them."""
+def _restore_empty_collections(obj: Any, decoded: Any) -> Any:
+    """Return ``obj`` with the empty lists and maps of ``decoded`` added where it lacks them."""
     if isinstance(obj, dict) and isinstance(decoded, dict):
         missing = {key: value for key, value in decoded.items() if key not in obj and value in ({}, [])}
-        return {**{key: with_empty(value, decoded.get(key)) for key, value in obj.items()}, **missing}
+        return {**{key: _restore_empty_collections(value, decoded.get(key)) for key, value in obj.items()}, **missing}
     if isinstance(obj, list) and isinstance(decoded, list) and len(obj) == len(decoded):
-        return [with_empty(value, other) for value, other in zip(obj, decoded)]
+        return [_restore_empty_collections(value, other) for value, other in zip(obj, decoded)]
     return obj
 
 
 def status_errors(kind: Kind, new: Object, old: Object, is_from_client: bool = True) -> Sequence[FieldError]:
-    """Errors of a change of an object through its status."""
+    """Validate an update of the status subresource. Simulated components skip some checks with ``is_from_client=False``."""
     errors = kind.validate_status(new, old)
     if is_from_client:
         errors = [*errors, *kind.validate_client_status(new, old)]
@@ -66,5 +74,5 @@ def status_errors(kind: Kind, new: Object, old: Object, is_from_client: bool = T
 
 
 def common_errors(kind: Kind, new: Object, old: Object) -> list[FieldError]:
-    """The metadata validation common to all kinds (validateCommonFields)."""
+    """Run the metadata validation that is common to all kinds (validateCommonFields)."""
     return metadata_errors(new, namespaced=kind.namespaced, check=names.check_path_segment) + metadata_update_errors(new, old)

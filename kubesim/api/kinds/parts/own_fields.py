@@ -10,29 +10,31 @@ from typing import Any
 from kubesim.api.memo import IdentityMemo, make_room, module_cache
 from kubesim.types import Object
 
-OWN_FIELDS = ("affinity", "hostname", "nodeName", "subdomain")
-PARTS_MAX = 4096
+PER_POD_FIELDS = ("affinity", "hostname", "nodeName", "subdomain")
+SHARED_PARTS_MAX = 4096
 
-_by_parts: dict[tuple[Any, ...], Object] = module_cache()  # names and ids of the parts -> those parts, which it keeps alive
+# Keyed by the names of the shared fields and the id() of their values. Each entry keeps its values alive so that the ids are not reused.
+_shared_parts: dict[tuple[Any, ...], Object] = module_cache()
 
 
 def _shared_part(spec: Object) -> Object:
-    if spec.keys().isdisjoint(OWN_FIELDS):
+    if spec.keys().isdisjoint(PER_POD_FIELDS):
         return spec
-    rest = {name: part for name, part in spec.items() if name not in OWN_FIELDS}
-    key = (*rest, *map(id, rest.values()))
-    found = _by_parts.get(key)
-    if found is None:
-        make_room(_by_parts, PARTS_MAX)
-        found = _by_parts[key] = rest
-    return found
+    shared_fields = {name: value for name, value in spec.items() if name not in PER_POD_FIELDS}
+    key = (*shared_fields, *map(id, shared_fields.values()))
+    cached = _shared_parts.get(key)
+    if cached is None:
+        make_room(_shared_parts, SHARED_PARTS_MAX)  # evicts entries if the cache is full
+        cached = _shared_parts[key] = shared_fields
+    return cached
 
 
-shared_part: IdentityMemo[Object] = IdentityMemo(_shared_part)  # a spec without its per-Pod fields; the spec itself if it has none
+# Returns a spec without its per-Pod fields, or the spec itself if it has none. Cached by the identity of the spec.
+shared_part: IdentityMemo[Object] = IdentityMemo(_shared_part)
 
 
 def joined(part: Object, spec: Object) -> Object:
     """Combine a transformed shared part with the per-Pod fields of a spec."""
-    whole = {**part, **{name: spec[name] for name in OWN_FIELDS if name in spec}}
-    shared_part.remember(whole, part)
-    return whole
+    full_spec = {**part, **{name: spec[name] for name in PER_POD_FIELDS if name in spec}}
+    shared_part.remember(full_spec, part)
+    return full_spec

@@ -1,6 +1,6 @@
 """Validation of the Pod annotations that Kubernetes interprets: the deletion cost and the mirror Pod annotation.
 
-Upstream: ValidatePodSpecificAnnotations and ValidatePodSpecificAnnotationUpdates. Not here: annotations that became fields long ago.
+Upstream: ValidatePodSpecificAnnotations and ValidatePodSpecificAnnotationUpdates. Legacy annotations that became fields are not checked.
 """
 
 import re
@@ -17,23 +17,25 @@ _COST = re.compile(r"(0|-[0-9]+|[1-9][0-9]*)\Z", re.ASCII)
 
 def read_cost(text: str) -> int | None:
     """Parse a deletion cost annotation. Returns None if it is invalid."""
-    cost = int(text) if _COST.match(text) else 2**31
+    if not _COST.match(text):
+        return None
+    cost = int(text)
     return cost if -(2**31) <= cost < 2**31 else None
 
 
 def pod_annotation_errors(annotations: Annotations, spec: Object, path: str) -> list[FieldError]:
-    """Errors of the annotations at ``path`` of a Pod or template with this spec."""
-    wrong: list[FieldError] = []
+    """Validate the annotations of a Pod or Pod template. ``spec`` is its Pod spec."""
+    errs: list[FieldError] = []
     if MIRROR in annotations and not spec.get("nodeName"):
         detail = "must set spec.nodeName if mirror pod annotation is set"
-        wrong.append(field.invalid(f"{path}[{MIRROR}]", annotations[MIRROR], detail))
+        errs.append(field.invalid(f"{path}[{MIRROR}]", annotations[MIRROR], detail))
     if DELETION_COST in annotations and read_cost(annotations[DELETION_COST]) is None:
-        wrong.append(field.invalid(f"{path}[{DELETION_COST}]", annotations[DELETION_COST], "must be a 32bit integer"))
-    return wrong
+        errs.append(field.invalid(f"{path}[{DELETION_COST}]", annotations[DELETION_COST], "must be a 32bit integer"))
+    return errs
 
 
-def mirror_errors(new: Annotations, old: Annotations) -> list[FieldError]:
-    """An update may not add, remove or change the mirror Pod annotation."""
+def mirror_annotation_errors(new: Annotations, old: Annotations) -> list[FieldError]:
+    """Return an error if an update adds, removes or changes the mirror Pod annotation."""
     if new.get(MIRROR) == old.get(MIRROR):
         return []
     what = "remove or update" if MIRROR in old else "add"

@@ -20,50 +20,51 @@ def _is_sidecar(container: Object) -> bool:
 
 
 def _init_reason(status: Object, is_sidecar: bool) -> str | None:
-    """The status of an unfinished init container, possibly empty. None if it does not block initialization."""
+    """Return the reason why an init container is unfinished, which may be empty, or None if it does not block initialization."""
     state = status.get("state") or {}
     terminated, waiting = state.get("terminated"), state.get("waiting")
     if (terminated is not None and terminated.get("exitCode", 0) == 0) or (is_sidecar and status.get("started")):
         return None
     if terminated is not None:
-        return _end(terminated)
+        return _termination_reason(terminated)
     reason: str = (waiting or {}).get("reason", "")
     return "" if reason == "PodInitializing" else reason
 
 
-def _end(terminated: Object) -> str:
-    """How a container ended: the reason, or the signal, or the exit code."""
+def _termination_reason(terminated: Object) -> str:
+    """Describe how a container terminated: by its reason, or else its signal, or else its exit code."""
     signal, code = terminated.get("signal"), terminated.get("exitCode", 0)
     reason: str = terminated.get("reason") or (f"Signal:{signal}" if signal else f"ExitCode:{code}")
     return reason
 
 
-class _Progress(NamedTuple):
+class _InitProgress(NamedTuple):
     """A Pod's initialization state: the "Init:..." status, and the container statuses that count for READY and RESTARTS."""
 
-    word: str
-    of_init: list[Object]
-    of_others: Sequence[Object]
+    init_status: str  # empty if no init container blocks initialization
+    init_statuses: list[Object]
+    regular_statuses: Sequence[Object]
 
 
-def _progress(pod: Object) -> _Progress:
+def _init_progress(pod: Object) -> _InitProgress:
     """Scan the init containers up to the first unfinished one. In an initialized Pod, only sidecars and regular containers count."""
     containers = {container["name"]: container for container in get_in(pod, "spec", "initContainers") or ()}
-    word, seen = "", []
+    init_status = ""
+    seen = []
     for index, status in enumerate(get_in(pod, "status", "initContainerStatuses") or ()):
         seen.append(status)
         reason = _init_reason(status, _is_sidecar(containers.get(status["name"], {})))
         if reason is not None:
-            word = f"Init:{reason or f'{index}/{len(containers)}'}"
+            init_status = f"Init:{reason}" if reason else f"Init:{index}/{len(containers)}"
             break
-    if word and not is_true(pod, "Initialized"):
-        return _Progress(word, seen, ())
+    if init_status and not is_true(pod, "Initialized"):
+        return _InitProgress(init_status, seen, ())
     sidecars = [status for status in seen if _is_sidecar(containers.get(status["name"], {}))]
-    return _Progress(word, sidecars, get_in(pod, "status", "containerStatuses") or ())
+    return _InitProgress(init_status, sidecars, get_in(pod, "status", "containerStatuses") or ())
 
 
 def _container_reason(pod: Object, statuses: Sequence[Object], reason: str) -> str:
-    """The status from a waiting or terminated container. Containers are scanned in reverse, so the first one wins."""
+    """Return the STATUS of the first waiting or terminated container, or ``reason`` if there is none."""
     running, failure = False, ""
     for status in reversed(statuses):
         state = status.get("state") or {}
@@ -71,7 +72,7 @@ def _container_reason(pod: Object, statuses: Sequence[Object], reason: str) -> s
         if waiting is not None and waiting.get("reason"):
             reason = waiting["reason"]
         elif terminated is not None:
-            reason = _end(terminated)
+            reason = _termination_reason(terminated)
             failure = reason if terminated.get("exitCode") else failure
         elif status.get("ready") and state.get("running") is not None:
             running = True
@@ -82,14 +83,14 @@ def _container_reason(pod: Object, statuses: Sequence[Object], reason: str) -> s
     return failure or ("NotReady" if running else reason)
 
 
-def status_word(pod: Object) -> str:
-    """The STATUS column: Pending, Init:0/1, ContainerCreating, Running, CrashLoopBackOff, Terminating, ..."""
+def status_text(pod: Object) -> str:
+    """Return the STATUS column: Pending, Init:0/1, ContainerCreating, Running, CrashLoopBackOff, Terminating, ..."""
     reason = get_in(pod, "status", "reason") or get_in(pod, "status", "phase") or ""
     scheduled = get_condition(pod, "PodScheduled")
     if scheduled is not None and scheduled.get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
-    progress = _progress(pod)
-    reason = _container_reason(pod, progress.of_others, progress.word or reason)
+    progress = _init_progress(pod)
+    reason = _container_reason(pod, progress.regular_statuses, progress.init_status or reason)
     if pod["metadata"].get("deletionTimestamp") is None:
         return reason
     if get_in(pod, "status", "reason") == "NodeLost":
@@ -98,28 +99,28 @@ def status_word(pod: Object) -> str:
 
 
 def _status_cell(pod: Object, now_ns: int) -> str:
-    return status_word(pod)
+    return status_text(pod)
 
 
 def _ready_cell(pod: Object, now_ns: int) -> str:
     sidecars = {container["name"] for container in get_in(pod, "spec", "initContainers") or () if _is_sidecar(container)}
-    progress = _progress(pod)
+    progress = _init_progress(pod)
     ready = sum(
         bool(status.get("ready") and status.get("started")) and status["name"] in sidecars and get_in(status, "state", "terminated") is None
-        for status in progress.of_init
+        for status in progress.init_statuses
     )
-    ready += sum(bool(status.get("ready")) and get_in(status, "state", "running") is not None for status in progress.of_others)
+    ready += sum(bool(status.get("ready")) and get_in(status, "state", "running") is not None for status in progress.regular_statuses)
     return f"{ready}/{len(get_in(pod, 'spec', 'containers') or ()) + len(sidecars)}"
 
 
 def _restarts_cell(pod: Object, now_ns: int) -> str:
-    progress = _progress(pod)
-    statuses = [*progress.of_init, *progress.of_others]
+    progress = _init_progress(pod)
+    statuses = [*progress.init_statuses, *progress.regular_statuses]
     restarts = sum(status.get("restartCount", 0) for status in statuses)
-    ends = [finished for status in statuses if (finished := get_in(status, "lastState", "terminated", "finishedAt"))]
-    if not restarts or not ends:
+    finish_times = [finished for status in statuses if (finished := get_in(status, "lastState", "terminated", "finishedAt"))]
+    if not restarts or not finish_times:
         return str(restarts)
-    return f"{restarts} ({human_duration((now_ns - max(parse_time(end) for end in ends)) // 1_000_000_000)} ago)"
+    return f"{restarts} ({human_duration((now_ns - max(parse_time(end) for end in finish_times)) // 1_000_000_000)} ago)"
 
 
 def _ip_cell(pod: Object, now_ns: int) -> str:
@@ -148,8 +149,8 @@ COLUMNS = (
     Column("Status", "string", _status_cell),
     Column("Restarts", "string", _restarts_cell),
     AGE,
-    Column("IP", "string", _ip_cell, 1),
-    Column("Node", "string", _node_cell, 1),
-    Column("Nominated Node", "string", _nominated_cell, 1),
-    Column("Readiness Gates", "string", _gates_cell, 1),
+    Column("IP", "string", _ip_cell, priority=1),
+    Column("Node", "string", _node_cell, priority=1),
+    Column("Nominated Node", "string", _nominated_cell, priority=1),
+    Column("Readiness Gates", "string", _gates_cell, priority=1),
 )

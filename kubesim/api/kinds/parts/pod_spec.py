@@ -10,96 +10,101 @@ from collections.abc import Callable
 from kubesim.api.kinds.parts.containers import (
     canonical_amounts,
     canonical_resources,
+    default_requests,
     default_template_container,
-    with_requests,
 )
-from kubesim.api.kinds.parts.shape import change, each, fill, put
+from kubesim.api.kinds.parts.shape import change, fill, map_items, put
 from kubesim.api.kinds.parts.volumes import default_volume
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import container_requests, is_pod_level
 from kubesim.types import Object
 
-_TEMPLATE = {
+_TEMPLATE_DEFAULTS = {
     "restartPolicy": "Always",
     "terminationGracePeriodSeconds": 30,
     "dnsPolicy": "ClusterFirst",
     "securityContext": {},
     "schedulerName": "default-scheduler",
 }
-_POD = {**_TEMPLATE, "enableServiceLinks": True}
-_LISTS = ("containers", "initContainers", "ephemeralContainers")
+_POD_DEFAULTS = {**_TEMPLATE_DEFAULTS, "enableServiceLinks": True}
+_CONTAINER_LISTS = ("containers", "initContainers", "ephemeralContainers")
 
-_template_containers: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(items, default_template_container))
-_pod_containers: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(_template_containers(items), with_requests))
-_volumes: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(items, default_volume))
+_default_template_containers: IdentityMemo[list[Object]] = IdentityMemo(lambda items: map_items(items, default_template_container))
+_default_pod_containers: IdentityMemo[list[Object]] = IdentityMemo(
+    lambda items: map_items(_default_template_containers(items), default_requests)
+)
+_default_volumes: IdentityMemo[list[Object]] = IdentityMemo(lambda items: map_items(items, default_volume))
 
 
-def _known(memo: IdentityMemo[list[Object]], items: list[Object]) -> list[Object]:
-    """Default a list through a cache. The result is cached as already defaulted."""
+def _default_list_cached(memo: IdentityMemo[list[Object]], items: list[Object]) -> list[Object]:
+    """Default a list through ``memo``. The result is also cached as its own result, so defaulting it again is one lookup."""
     result = memo(items)
     if result is not items:
         memo.remember(result, result)
     return result
 
 
-def _default(spec: Object, defaults: Object, containers: IdentityMemo[list[Object]]) -> Object:
-    filled = fill(spec, defaults)
-    for name in _LISTS:
-        if items := filled.get(name):
-            filled = put(filled, name, _known(containers, items))
-    if volumes := filled.get("volumes"):
-        filled = put(filled, "volumes", _known(_volumes, volumes))
-    if account := filled.get("serviceAccountName") or filled.get("serviceAccount"):
-        filled = fill(filled, {"serviceAccountName": account})
-        filled = put(filled, "serviceAccount", filled["serviceAccountName"])
-    if "overhead" in filled:
-        filled = change(filled, "overhead", canonical_amounts)
-    return change(filled, "resources", canonical_resources) if "resources" in filled else filled
+def _default(spec: Object, defaults: Object, default_containers: IdentityMemo[list[Object]]) -> Object:
+    defaulted = fill(spec, defaults)
+    for name in _CONTAINER_LISTS:
+        if items := defaulted.get(name):
+            defaulted = put(defaulted, name, _default_list_cached(default_containers, items))
+    if volumes := defaulted.get("volumes"):
+        defaulted = put(defaulted, "volumes", _default_list_cached(_default_volumes, volumes))
+    account = defaulted.get("serviceAccountName") or defaulted.get("serviceAccount")  # the second is a deprecated alias
+    if account:
+        defaulted = fill(defaulted, {"serviceAccountName": account})
+        defaulted = put(defaulted, "serviceAccount", defaulted["serviceAccountName"])
+    if "overhead" in defaulted:
+        defaulted = change(defaulted, "overhead", canonical_amounts)
+    return change(defaulted, "resources", canonical_resources) if "resources" in defaulted else defaulted
 
 
 def _default_template(spec: Object) -> Object:
-    return _default(spec, _TEMPLATE, _template_containers)
+    return _default(spec, _TEMPLATE_DEFAULTS, _default_template_containers)
 
 
 def _default_pod(spec: Object) -> Object:
-    filled = _default(spec, _POD, _pod_containers)
-    if filled["terminationGracePeriodSeconds"] < 0:
-        filled = {**filled, "terminationGracePeriodSeconds": 1}
-    if filled.get("hostNetwork"):
-        for name in _LISTS:
-            filled = change(filled, name, lambda items: each(items, _with_host_ports))
-    return change(filled, "resources", lambda whole: _pod_requests(whole, filled)) if "resources" in filled else filled
+    defaulted = _default(spec, _POD_DEFAULTS, _default_pod_containers)
+    if defaulted["terminationGracePeriodSeconds"] < 0:
+        defaulted = {**defaulted, "terminationGracePeriodSeconds": 1}
+    if defaulted.get("hostNetwork"):
+        for name in _CONTAINER_LISTS:
+            defaulted = change(defaulted, name, lambda items: map_items(items, _with_host_ports))
+    if "resources" not in defaulted:
+        return defaulted
+    return change(defaulted, "resources", lambda pod_resources: _pod_requests(pod_resources, defaulted))
 
 
-def _pod_requests(whole: Object, spec: Object) -> Object:
+def _pod_requests(pod_resources: Object, spec: Object) -> Object:
     """Default Pod-level requests to the containers' total, or else to the Pod-level limit (defaultPodRequests)."""
-    limits, asked = whole.get("limits") or {}, whole.get("requests") or {}
+    limits, requests = pod_resources.get("limits") or {}, pod_resources.get("requests") or {}
     if not limits:
-        return whole
+        return pod_resources
     amounts = container_requests(spec)
-    of_containers = {name: amount for name, amount in amounts.items() if is_pod_level(name) and not name.startswith("hugepages-")}
-    filled = fill(fill(asked, of_containers), {name: limit for name, limit in limits.items() if is_pod_level(name)})
-    return whole if filled is asked else {**whole, "requests": filled}
+    container_totals = {name: amount for name, amount in amounts.items() if is_pod_level(name) and not name.startswith("hugepages-")}
+    defaulted = fill(fill(requests, container_totals), {name: limit for name, limit in limits.items() if is_pod_level(name)})
+    return pod_resources if defaulted is requests else {**pod_resources, "requests": defaulted}
 
 
 def _with_host_ports(container: Object) -> Object:
-    return change(container, "ports", lambda ports: each(ports, _with_host_port))
+    return change(container, "ports", lambda ports: map_items(ports, _with_host_port))
 
 
 def _with_host_port(port: Object) -> Object:
     return port if port.get("hostPort") else {**port, "hostPort": port["containerPort"]}
 
 
-class _Defaults:
-    """A defaulting function cached by argument identity. Results are cached as already defaulted; a hit is one lookup."""
+class _CachedDefaulter:
+    """Caches a defaulting function by the identity of its argument. Defaulting a result again is also a cache hit."""
 
     __slots__ = ("_function", "_memo")
 
     def __init__(self, function: Callable[[Object], Object]) -> None:
         self._function = function
-        self._memo: IdentityMemo[Object] = IdentityMemo(self._computed)
+        self._memo: IdentityMemo[Object] = IdentityMemo(self._compute)
 
-    def _computed(self, spec: Object) -> Object:
+    def _compute(self, spec: Object) -> Object:
         result = self._function(spec)
         if result is not spec:
             self._memo.remember(result, result)
@@ -107,14 +112,15 @@ class _Defaults:
 
     @property
     def call(self) -> Callable[[Object], Object]:
+        """The cached function."""
         return self._memo
 
 
-default_template_spec = _Defaults(_default_template).call  # the spec of a Pod template with its defaults
-default_pod_spec = _Defaults(_default_pod).call  # the spec of a Pod with its defaults
+default_template_spec = _CachedDefaulter(_default_template).call  # applies the defaults to the spec of a Pod template
+default_pod_spec = _CachedDefaulter(_default_pod).call  # applies the defaults to the spec of a Pod
 
 
 def default_template(template: Object) -> Object:
-    """A Pod template (metadata and spec) with its defaults."""
+    """Apply the defaults to the spec of a Pod template."""
     spec = template.get("spec")
     return template if spec is None else put(template, "spec", default_template_spec(spec))

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import id_errors, text_errors
+from kubesim.api.kinds.parts.checks import syntax_errors, user_or_group_id_errors
 from kubesim.api.kinds.parts.containers import canonical_amounts, canonical_resources
 from kubesim.api.kinds.parts.shape import change, change_each, get_in
 from kubesim.types import Object
@@ -14,7 +14,7 @@ NEGATIVE_GENERATION = "must be a non-negative integer"
 
 
 def default_status(status: Object) -> Object:
-    """Round the amounts of the containers up to thousandths."""
+    """Round the resource quantities in the container statuses up to multiples of 0.001."""
     for name in CONTAINER_LISTS:
         status = change_each(status, name, _default_container)
     return status
@@ -25,15 +25,15 @@ def _default_container(container: Object) -> Object:
 
 
 def client_status_errors(new: Object, old: Object) -> list[FieldError]:
-    """The status validation that is skipped for simulated kubelets, which cannot make these errors."""
+    """Run the status checks that apply only to API clients. Simulated kubelets cannot make these errors and skip them."""
     status = new.get("status") or {}
-    wrong = [*_condition_errors(status), *_claim_errors(status, new["spec"]), *_user_errors(status)]
+    errs = [*_condition_errors(status), *_claim_errors(status, new["spec"]), *_user_errors(status)]
     if (status.get("observedGeneration") or 0) < 0:
-        wrong.append(field.invalid("status.observedGeneration", status["observedGeneration"], NEGATIVE_GENERATION))
+        errs.append(field.invalid("status.observedGeneration", status["observedGeneration"], NEGATIVE_GENERATION))
     hosts = status.get("hostIPs")
     if hosts and hosts[0].get("ip", "") != status.get("hostIP", ""):
-        wrong.append(field.invalid("status.hostIPs[0].ip", hosts[0].get("ip", ""), "must be equal to `hostIP`"))
-    return wrong
+        errs.append(field.invalid("status.hostIPs[0].ip", hosts[0].get("ip", ""), "must be equal to `hostIP`"))
+    return errs
 
 
 def _condition_errors(status: Object) -> Iterator[FieldError]:
@@ -41,29 +41,31 @@ def _condition_errors(status: Object) -> Iterator[FieldError]:
         path = f"status.conditions[{index}]"
         if (condition.get("observedGeneration") or 0) < 0:
             yield field.invalid(f"{path}.observedGeneration", condition["observedGeneration"], NEGATIVE_GENERATION)
-        yield from text_errors(condition.get("type", ""), f"{path}.Type", names.check_qualified_name)
+        yield from syntax_errors(condition.get("type", ""), f"{path}.Type", names.check_qualified_name)
 
 
 def _claim_errors(status: Object, spec: Object) -> Iterator[FieldError]:
     declared = {claim.get("name") for claim in spec.get("resourceClaims") or ()}
     seen = set()
     for index, claim in enumerate(status.get("resourceClaimStatuses") or ()):
-        name, path = claim.get("name", ""), f"status.resourceClaimStatuses[{index}].name"
+        name = claim.get("name", "")
+        path = f"status.resourceClaimStatuses[{index}].name"
         if name not in declared:
             yield field.invalid(path, name, "must match the name of an entry in `spec.resourceClaims`")
         if name in seen:
             yield field.duplicate(path, name)
         seen.add(name)
         if claim.get("resourceClaimName") is not None:
-            yield from text_errors(claim["resourceClaimName"], path, names.check_dns_subdomain)
+            yield from syntax_errors(claim["resourceClaimName"], path, names.check_dns_subdomain)
 
 
 def _user_errors(status: Object) -> Iterator[FieldError]:
     for name in CONTAINER_LISTS:
         for index, container in enumerate(status.get(name) or ()):
-            user, path = get_in(container, "user", "linux") or {}, f"status.{name}[{index}].user.linux"
+            user = get_in(container, "user", "linux") or {}
+            path = f"status.{name}[{index}].user.linux"
             if not 0 <= (user.get("uid") or 0) < 2**32:
                 yield field.invalid(f"{path}.uid", user["uid"], "must be between 0 and 4294967295, inclusive")
-            yield from id_errors(user.get("gid"), f"{path}.gid")
+            yield from user_or_group_id_errors(user.get("gid"), f"{path}.gid")
             for position, group in enumerate(user.get("supplementalGroups") or ()):
-                yield from id_errors(group, f"{path}.supplementalGroups[{position}]")
+                yield from user_or_group_id_errors(group, f"{path}.supplementalGroups[{position}]")

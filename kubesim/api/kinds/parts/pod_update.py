@@ -3,7 +3,6 @@
 Upstream: ValidatePodUpdate.
 """
 
-
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import POD_SPEC, as_struct, diff
@@ -11,8 +10,8 @@ from kubesim.api.kinds.parts.container_validation import padded_image_errors
 from kubesim.api.kinds.parts.placement_validation import toleration_errors
 from kubesim.types import Object
 
-_TERM = "io.k8s.api.core.v1.NodeSelectorTerm"
-_FORBIDDEN = (
+_NODE_SELECTOR_TERM_TYPE = "io.k8s.api.core.v1.NodeSelectorTerm"
+_IMMUTABLE_MESSAGE = (
     "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,"
     "`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),"
     "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
@@ -24,65 +23,65 @@ _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 def spec_update_errors(new: Object, old: Object) -> list[FieldError]:
-    """Errors of a change from ``old`` to ``new``, two defaulted Pod specs, in upstream's order."""
-    wrong: list[FieldError] = []
+    """Validate a change from ``old`` to ``new``, two defaulted Pod specs. The errors are in upstream's order."""
+    errs: list[FieldError] = []
     for name in ("containers", "initContainers"):
         after, before = new.get(name) or [], old.get(name) or []
         if len(after) != len(before):
-            return [*wrong, field.forbidden(f"spec.{name}", _ADDED_OR_REMOVED)]
+            return [*errs, field.forbidden(f"spec.{name}", _ADDED_OR_REMOVED)]
         if after is not before:
-            wrong += _image_errors(after, f"spec.{name}")
-    deadline = _deadline_errors(new.get("activeDeadlineSeconds"), old.get("activeDeadlineSeconds"))
-    if deadline and new.get("activeDeadlineSeconds") is not None:
-        return wrong + deadline
-    wrong += deadline + _toleration_errors(new.get("tolerations") or [], old.get("tolerations") or [])
-    wrong += _gate_errors(new.get("schedulingGates") or [], old.get("schedulingGates") or [])
-    munged = _munged(new, old)
+            errs += _image_errors(after, f"spec.{name}")
+    deadline_errs = _deadline_errors(new.get("activeDeadlineSeconds"), old.get("activeDeadlineSeconds"))
+    if deadline_errs and new.get("activeDeadlineSeconds") is not None:
+        return errs + deadline_errs
+    errs += deadline_errs + _toleration_errors(new.get("tolerations") or [], old.get("tolerations") or [])
+    errs += _gate_errors(new.get("schedulingGates") or [], old.get("schedulingGates") or [])
+    masked = _with_mutable_fields_reset(new, old)
     if old.get("schedulingGates"):
-        wrong += _narrowing_errors(munged, old)
-        munged = _with_old_affinity({**munged, "nodeSelector": old.get("nodeSelector")}, old)
-    if _present(munged) != _present(old):
-        wrong.append(field.forbidden("spec", f"{_FORBIDDEN}\n{diff(old, munged, POD_SPEC)}"))
-    return wrong
+        errs += _narrowing_errors(masked, old)
+        masked = _with_old_affinity({**masked, "nodeSelector": old.get("nodeSelector")}, old)
+    if _without_empty_fields(masked) != _without_empty_fields(old):
+        errs.append(field.forbidden("spec", f"{_IMMUTABLE_MESSAGE}\n{diff(old, masked, POD_SPEC)}"))
+    return errs
 
 
-def _present(spec: Object) -> Object:
+def _without_empty_fields(spec: Object) -> Object:
     """Normalize a spec for comparison by dropping nulls and empty lists."""
     return {name: value for name, value in spec.items() if value is not None and value != []}
 
 
-def _munged(new: Object, old: Object) -> Object:
-    """The new spec with all mutable fields reset to their old values."""
-    munged = {**new, **{name: old.get(name) for name in ("activeDeadlineSeconds", "tolerations", "schedulingGates")}}
+def _with_mutable_fields_reset(new: Object, old: Object) -> Object:
+    """Return the new spec with all mutable fields reset to their old values."""
+    masked = {**new, **{name: old.get(name) for name in ("activeDeadlineSeconds", "tolerations", "schedulingGates")}}
     if (old.get("terminationGracePeriodSeconds") or 0) < 0 and new.get("terminationGracePeriodSeconds") == 1:
-        munged["terminationGracePeriodSeconds"] = old["terminationGracePeriodSeconds"]
+        masked["terminationGracePeriodSeconds"] = old["terminationGracePeriodSeconds"]
     for name in ("containers", "initContainers"):
-        if munged.get(name):
-            munged[name] = [{**after, "image": before.get("image", "")} for after, before in zip(munged[name], old.get(name) or ())]
-    return munged
+        if masked.get(name):
+            masked[name] = [{**after, "image": before.get("image", "")} for after, before in zip(masked[name], old.get(name) or ())]
+    return masked
 
 
-def _with_old_affinity(munged: Object, old: Object) -> Object:
-    """The spec of a scheduling-gated Pod with its old node affinity restored."""
-    before, after = old.get("affinity"), munged.get("affinity")
-    kept = {name: value for name, value in (after or {}).items() if name != "nodeAffinity"}
+def _with_old_affinity(masked: Object, old: Object) -> Object:
+    """Return the spec of a scheduling-gated Pod with its old node affinity restored."""
+    before, after = old.get("affinity"), masked.get("affinity")
+    affinity = {name: value for name, value in (after or {}).items() if name != "nodeAffinity"}
     if before and "nodeAffinity" in before:
-        kept["nodeAffinity"] = before["nodeAffinity"]
-    return {**munged, "affinity": kept if kept or before is not None else None}
+        affinity["nodeAffinity"] = before["nodeAffinity"]
+    return {**masked, "affinity": affinity if affinity or before is not None else None}
 
 
 def _image_errors(containers: list[Object], path: str) -> list[FieldError]:
-    """An image may change, but must not be empty."""
-    wrong: list[FieldError] = []
+    """Validate the images, which may change but must not be empty or padded with whitespace."""
+    errs: list[FieldError] = []
     for index, container in enumerate(containers):
         if not container.get("image"):
-            wrong.append(field.required(f"{path}[{index}].image"))
-        wrong += padded_image_errors(container, f"{path}[{index}]")
-    return wrong
+            errs.append(field.required(f"{path}[{index}].image"))
+        errs += padded_image_errors(container, f"{path}[{index}]")
+    return errs
 
 
 def _deadline_errors(new: int | None, old: int | None) -> list[FieldError]:
-    """A deadline may be set or shortened, never lengthened or taken away."""
+    """Validate ``activeDeadlineSeconds``, which may be set or shortened, but not extended or removed."""
     at = "spec.activeDeadlineSeconds"
     if new is None:
         return [field.invalid(at, None, "must not update from a positive integer to nil value")] if old is not None else []
@@ -94,11 +93,11 @@ def _deadline_errors(new: int | None, old: int | None) -> list[FieldError]:
 
 
 def _toleration_errors(new: list[Object], old: list[Object]) -> list[FieldError]:
-    """Tolerations may be added. In an existing one, only ``tolerationSeconds`` may change."""
+    """Validate a change of tolerations. New ones may be added; in an existing one, only ``tolerationSeconds`` may change."""
     if new is old:
         return []
-    kept = [_without_seconds(toleration) for toleration in new]
-    if all(_without_seconds(toleration) in kept for toleration in old):
+    new_without_seconds = [_without_seconds(toleration) for toleration in new]
+    if all(_without_seconds(toleration) in new_without_seconds for toleration in old):
         return toleration_errors(new, "spec.tolerations")
     return [field.forbidden("spec.tolerations", "existing toleration can not be modified except its tolerationSeconds")]
 
@@ -108,7 +107,7 @@ def _without_seconds(toleration: Object) -> Object:
 
 
 def _gate_errors(new: list[Object], old: list[Object]) -> list[FieldError]:
-    """Scheduling gates may only be removed."""
+    """Return an error for each added scheduling gate. Gates may only be removed."""
     return [
         field.forbidden(f"spec.schedulingGates[{index}].name", f"only deletion is allowed, but found new scheduling gate '{gate['name']}'")
         for index, gate in enumerate(new)
@@ -117,22 +116,22 @@ def _gate_errors(new: list[Object], old: list[Object]) -> list[FieldError]:
 
 
 def _narrowing_errors(new: Object, old: Object) -> list[FieldError]:
-    """The node selector and node affinity of a scheduling-gated Pod may only become stricter."""
+    """Validate that the node selector and node affinity of a scheduling-gated Pod only become stricter."""
     selector = new.get("nodeSelector") or {}
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     if any(selector.get(key) != value for key, value in (old.get("nodeSelector") or {}).items()):
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
-        wrong.append(field.invalid("spec.nodeSelector", selector, detail))
+        errs.append(field.invalid("spec.nodeSelector", selector, detail))
     before, after = _required_terms(old), _required_terms(new)
     at = f"spec.affinity.nodeAffinity.{_REQUIRED}.nodeSelectorTerms"
     if before and len(before) != len(after):
         detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
-        return [*wrong, field.invalid(at, [as_struct(term, _TERM) for term in after] or None, detail)]
+        return [*errs, field.invalid(at, [as_struct(term, _NODE_SELECTOR_TERM_TYPE) for term in after] or None, detail)]
     detail = "only additions are allowed (no mutations or deletions)"
-    return wrong + [
-        field.invalid(f"{at}[{index}]", as_struct(term, _TERM), detail)
-        for index, (term, known) in enumerate(zip(after, before))
-        if not _only_adds(term, known)
+    return errs + [
+        field.invalid(f"{at}[{index}]", as_struct(term, _NODE_SELECTOR_TERM_TYPE), detail)
+        for index, (term, old_term) in enumerate(zip(after, before))
+        if not _only_adds(term, old_term)
     ]
 
 
@@ -142,8 +141,8 @@ def _required_terms(spec: Object) -> list[Object]:
 
 
 def _only_adds(new: Object, old: Object) -> bool:
-    """Whether a term only appends to its old requirements. An empty term matches no Node and must stay empty."""
-    kinds = [(new.get(name) or [], old.get(name) or []) for name in ("matchExpressions", "matchFields")]
-    if not any(before for _, before in kinds):
-        return not any(after for after, _ in kinds)
-    return all(after[: len(before)] == before for after, before in kinds)
+    """Return whether a term only appends to its old requirements. An empty term matches no Node and must stay empty."""
+    list_pairs = [(new.get(name) or [], old.get(name) or []) for name in ("matchExpressions", "matchFields")]
+    if not any(before for _, before in list_pairs):
+        return not any(after for after, _ in list_pairs)
+    return all(after[: len(before)] == before for after, before in list_pairs)

@@ -12,7 +12,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.types import Object
 
-POD_SPECS = {  # where each kind keeps the spec of its Pods
+POD_SPEC_PATHS = {  # where each kind keeps the spec of its Pods
     "pods": ("spec",),
     "podtemplates": ("template", "spec"),
     "cronjobs.batch": ("spec", "jobTemplate", "spec", "template", "spec"),
@@ -24,33 +24,34 @@ POD_SPECS = {  # where each kind keeps the spec of its Pods
 
 
 def forbid_privileged(kinds: Iterable[Kind]) -> list[Kind]:
-    """The kinds, those with Pod specs validated more strictly."""
-    return [_strict(kind) if kind.resource in POD_SPECS else kind for kind in kinds]
+    """Return ``kinds``, with each kind that contains a Pod spec replaced by a copy that rejects privileged containers."""
+    return [_with_privileged_check(kind) if kind.resource in POD_SPEC_PATHS else kind for kind in kinds]
 
 
-def _strict(kind: Kind) -> Kind:
-    path = POD_SPECS[kind.resource]
+def _with_privileged_check(kind: Kind) -> Kind:
+    path = POD_SPEC_PATHS[kind.resource]
 
     def validate(obj: Object) -> Sequence[FieldError]:
-        more = [*_errors(obj, path)]
-        return _merged(kind.validate(obj), more) if more else kind.validate(obj)
+        privileged_errs = [*_privileged_errors(obj, path)]
+        return _merge_errors(kind.validate(obj), privileged_errs) if privileged_errs else kind.validate(obj)
 
     return replace(kind, validate=validate)
 
 
-def _merged(errors: Sequence[FieldError], more: Sequence[FieldError]) -> Sequence[FieldError]:
-    """Merge two error lists in upstream's order: each of ``more`` precedes the other errors of its security context."""
+def _merge_errors(errors: Sequence[FieldError], privileged_errs: Sequence[FieldError]) -> Sequence[FieldError]:
+    """Merge two error lists in upstream's order: a ``privileged`` error precedes the other errors of its security context."""
     merged = list(errors)
-    for error in more:
+    for error in privileged_errs:
         context = error.field.removesuffix(".privileged")
-        merged.insert(next((i for i, each in enumerate(merged) if each.field.startswith(context)), len(merged)), error)
+        position = next((index for index, other in enumerate(merged) if other.field.startswith(context)), len(merged))
+        merged.insert(position, error)
     return merged
 
 
-def _errors(obj: Object, path: Sequence[str]) -> Iterator[FieldError]:
+def _privileged_errors(obj: Object, path: Sequence[str]) -> Iterator[FieldError]:
     spec: Any = obj
-    for step in path:
-        spec = spec.get(step) or {}
+    for key in path:
+        spec = spec.get(key) or {}
     at = ".".join(path)
     for name in ("initContainers", "containers", "ephemeralContainers"):
         for index, container in enumerate(spec.get(name) or ()):

@@ -1,4 +1,7 @@
-"""Roles and their bindings, namespaced or not. Upstream: pkg/apis/rbac/validation/validation.go and pkg/apis/rbac/v1/defaults.go."""
+"""Defaults, validation and printer columns shared by Role, ClusterRole, RoleBinding and ClusterRoleBinding.
+
+Upstream: pkg/apis/rbac/validation/validation.go and pkg/apis/rbac/v1/defaults.go.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -7,54 +10,54 @@ from kubesim.api import errors, field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.columns import AGE, NAME
-from kubesim.api.kinds.parts.go_struct import Member, go_text
+from kubesim.api.kinds.parts.go_struct import GoField, go_text
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.types import Object
 
 GROUP = "rbac.authorization.k8s.io"
-_REFERENCE = (Member("apiGroup", "APIGroup"), Member("kind", "Kind"), Member("name", "Name"))
+_ROLE_REF_LAYOUT = (GoField("apiGroup", "APIGroup"), GoField("kind", "Kind"), GoField("name", "Name"))
 
 
 def role_errors(role: Object, *, namespaced: bool) -> Sequence[FieldError]:
-    """Errors of a Role or ClusterRole."""
-    wrong = metadata_errors(role, namespaced=namespaced, check=names.check_path_segment)
+    """Validate a Role or ClusterRole."""
+    errs = metadata_errors(role, namespaced=namespaced, check=names.check_path_segment)
     for index, rule in enumerate(role.get("rules") or ()):
-        wrong += _rule_errors(rule, f"rules[{index}]", namespaced)
+        errs += _rule_errors(rule, f"rules[{index}]", namespaced)
     aggregation = role.get("aggregationRule")
     if not namespaced and aggregation is not None:
         path = "aggregationRule.clusterRoleSelectors"
         selectors = aggregation.get("clusterRoleSelectors") or ()
         if not selectors:
-            wrong.append(field.required(path, "at least one clusterRoleSelector required if aggregationRule is non-nil"))
+            errs.append(field.required(path, "at least one clusterRoleSelector required if aggregationRule is non-nil"))
         for index, selector in enumerate(selectors):
-            wrong += label_selector_errors(selector, f"{path}[{index}]")
-    return wrong
+            errs += label_selector_errors(selector, f"{path}[{index}]")
+    return errs
 
 
 def _rule_errors(rule: Object, path: str, namespaced: bool) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     if not rule.get("verbs"):
-        wrong.append(field.required(f"{path}.verbs", "verbs must contain at least one value"))
+        errs.append(field.required(f"{path}.verbs", "verbs must contain at least one value"))
     if urls := rule.get("nonResourceURLs"):
         if namespaced:
-            wrong.append(field.invalid(f"{path}.nonResourceURLs", urls, "namespaced rules cannot apply to non-resource URLs"))
+            errs.append(field.invalid(f"{path}.nonResourceURLs", urls, "namespaced rules cannot apply to non-resource URLs"))
         if rule.get("apiGroups") or rule.get("resources") or rule.get("resourceNames"):
-            why = "rules cannot apply to both regular resources and non-resource URLs"
-            wrong.append(field.invalid(f"{path}.nonResourceURLs", urls, why))
-        return wrong
+            detail = "rules cannot apply to both regular resources and non-resource URLs"
+            errs.append(field.invalid(f"{path}.nonResourceURLs", urls, detail))
+        return errs
     if not rule.get("apiGroups"):
-        wrong.append(field.required(f"{path}.apiGroups", "resource rules must supply at least one api group"))
+        errs.append(field.required(f"{path}.apiGroups", "resource rules must supply at least one api group"))
     if not rule.get("resources"):
-        wrong.append(field.required(f"{path}.resources", "resource rules must supply at least one resource"))
-    return wrong
+        errs.append(field.required(f"{path}.resources", "resource rules must supply at least one resource"))
+    return errs
 
 
 def default_binding(binding: Object) -> Object:
     """Default the API group of ``roleRef`` and of User and Group subjects to rbac.authorization.k8s.io."""
-    filled = change(binding, "roleRef", lambda reference: reference if reference.get("apiGroup") else {**reference, "apiGroup": GROUP})
-    return change_each(filled, "subjects", _default_subject)
+    defaulted = change(binding, "roleRef", lambda reference: reference if reference.get("apiGroup") else {**reference, "apiGroup": GROUP})
+    return change_each(defaulted, "subjects", _default_subject)
 
 
 def _default_subject(subject: Object) -> Object:
@@ -62,58 +65,58 @@ def _default_subject(subject: Object) -> Object:
 
 
 def binding_errors(binding: Object, *, namespaced: bool) -> Sequence[FieldError]:
-    """Errors of a RoleBinding or ClusterRoleBinding."""
-    wrong = metadata_errors(binding, namespaced=namespaced, check=names.check_path_segment)
+    """Validate a RoleBinding or ClusterRoleBinding."""
+    errs = metadata_errors(binding, namespaced=namespaced, check=names.check_path_segment)
     reference = binding.get("roleRef") or {}
     if reference.get("apiGroup") != GROUP:
-        wrong.append(field.not_supported("roleRef.apiGroup", reference.get("apiGroup", ""), (GROUP,)))
+        errs.append(field.not_supported("roleRef.apiGroup", reference.get("apiGroup", ""), (GROUP,)))
     kinds = ("Role", "ClusterRole") if namespaced else ("ClusterRole",)
     if reference.get("kind") not in kinds:
-        wrong.append(field.not_supported("roleRef.kind", reference.get("kind", ""), kinds))
+        errs.append(field.not_supported("roleRef.kind", reference.get("kind", ""), kinds))
     name = reference.get("name", "")
     if not name:
-        wrong.append(field.required("roleRef.name"))
-    wrong += [field.invalid("roleRef.name", name, message) for message in names.check_path_segment(name) if name]
+        errs.append(field.required("roleRef.name"))
+    errs += [field.invalid("roleRef.name", name, message) for message in names.check_path_segment(name) if name]
     for index, subject in enumerate(binding.get("subjects") or ()):
-        wrong += _subject_errors(subject, f"subjects[{index}]", namespaced)
-    return wrong
+        errs += _subject_errors(subject, f"subjects[{index}]", namespaced)
+    return errs
 
 
 def _subject_errors(subject: Object, path: str, namespaced: bool) -> list[FieldError]:
-    wrong: list[FieldError] = []
+    errs: list[FieldError] = []
     name, group = subject.get("name", ""), subject.get("apiGroup", "")
     if not name:
-        wrong.append(field.required(f"{path}.name"))
+        errs.append(field.required(f"{path}.name"))
     kind = subject.get("kind", "")
     if kind == "ServiceAccount":
-        wrong += [field.invalid(f"{path}.name", name, message) for message in names.check_dns_subdomain(name) if name]
+        errs += [field.invalid(f"{path}.name", name, message) for message in names.check_dns_subdomain(name) if name]
         if group:
-            wrong.append(field.not_supported(f"{path}.apiGroup", group, ("",)))
+            errs.append(field.not_supported(f"{path}.apiGroup", group, ("",)))
         if not namespaced and not subject.get("namespace"):
-            wrong.append(field.required(f"{path}.namespace"))
+            errs.append(field.required(f"{path}.namespace"))
     elif kind in ("User", "Group"):
         if group != GROUP:
-            wrong.append(field.not_supported(f"{path}.apiGroup", group, (GROUP,)))
+            errs.append(field.not_supported(f"{path}.apiGroup", group, (GROUP,)))
     else:
-        wrong.append(field.not_supported(f"{path}.kind", kind, ("ServiceAccount", "User", "Group")))
-    return wrong
+        errs.append(field.not_supported(f"{path}.kind", kind, ("ServiceAccount", "User", "Group")))
+    return errs
 
 
 def binding_update_errors(new: Object, old: Object) -> Sequence[FieldError]:
-    """``roleRef`` is immutable."""
-    wrong = metadata_update_errors(new, old)
+    """Validate an update of a binding. ``roleRef`` is immutable."""
+    errs = metadata_update_errors(new, old)
     if new.get("roleRef") != old.get("roleRef"):
-        shown = go_text(new.get("roleRef") or {}, _REFERENCE)
-        wrong.append(FieldError("roleRef", errors.INVALID, f"Invalid value: {shown}: cannot change roleRef"))
-    return wrong
+        error_value = go_text(new.get("roleRef") or {}, _ROLE_REF_LAYOUT)
+        errs.append(FieldError("roleRef", errors.INVALID, f"Invalid value: {error_value}: cannot change roleRef"))
+    return errs
 
 
-def _subjects(kind: str) -> Any:
+def _subjects_cell(kind: str) -> Any:
     def cell(binding: Object, now_ns: int) -> str:
-        found = [subject for subject in binding.get("subjects") or () if subject.get("kind") == kind]
+        subjects = [subject for subject in binding.get("subjects") or () if subject.get("kind") == kind]
         if kind == "ServiceAccount":
-            return ", ".join(f"{subject.get('namespace', '')}/{subject.get('name', '')}" for subject in found)
-        return ", ".join(subject.get("name", "") for subject in found)
+            return ", ".join(f"{subject.get('namespace', '')}/{subject.get('name', '')}" for subject in subjects)
+        return ", ".join(subject.get("name", "") for subject in subjects)
 
     return cell
 
@@ -127,7 +130,7 @@ BINDING_COLUMNS = (
     NAME,
     Column("Role", "string", _role_cell),
     AGE,
-    Column("Users", "string", _subjects("User"), 1),
-    Column("Groups", "string", _subjects("Group"), 1),
-    Column("ServiceAccounts", "string", _subjects("ServiceAccount"), 1),
+    Column("Users", "string", _subjects_cell("User"), priority=1),
+    Column("Groups", "string", _subjects_cell("Group"), priority=1),
+    Column("ServiceAccounts", "string", _subjects_cell("ServiceAccount"), priority=1),
 )

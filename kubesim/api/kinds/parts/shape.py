@@ -1,6 +1,7 @@
-"""Copy-on-write helpers for nested dicts. Unchanged parts are shared, and an unchanged dict is returned as it is.
+"""Copy-on-write helpers for nested JSON dicts, used by the defaulting and prepare functions of all kinds.
 
-Callers rely on that identity: ``fill(d, x) is d`` means that nothing was missing, so defaulting twice copies nothing.
+No function modifies its argument. A result shares the unchanged parts, and if nothing changes, the argument itself is returned. Callers
+rely on that identity to detect changes, and defaulting an object twice copies nothing.
 """
 
 from collections.abc import Callable, Mapping
@@ -10,23 +11,23 @@ from kubesim._core.support import revised
 from kubesim.types import Object
 
 Transform = Callable[[Any], Any]
-keep_all_but_status = revised.keep_all_but_status
-_NOT_THROUGH_STATUS = ("labels", "annotations", "finalizers", "ownerReferences")
+keep_all_but_status = revised.keep_all_but_status  # (new, old): returns ``old`` with the status and metadata of ``new``
+_METADATA_RESET_ON_STATUS_UPDATE = ("labels", "annotations", "finalizers", "ownerReferences")
 
 
 def fill(values: Object, defaults: Mapping[str, Any]) -> Object:
-    """``values`` with defaults where a field is missing or null; the same dict when nothing is."""
-    filled = values
+    """Return ``values`` with each missing or null field set from ``defaults``."""
+    defaulted = values
     for name in defaults:
         if values.get(name) is None:
-            if filled is values:
-                filled = {**values}
-            filled[name] = defaults[name]
-    return filled
+            if defaulted is values:
+                defaulted = {**values}
+            defaulted[name] = defaults[name]
+    return defaulted
 
 
 def put(values: Object, name: str, value: Any) -> Object:
-    """``values`` with ``name`` set; the same dict when it is that very object (or an equal scalar) already."""
+    """Return ``values`` with the field ``name`` set. Nothing is copied if it already holds this object or an equal scalar."""
     old = values.get(name)
     if old is value or (not isinstance(value, (dict, list)) and old == value and name in values):
         return values
@@ -34,7 +35,7 @@ def put(values: Object, name: str, value: Any) -> Object:
 
 
 def change(values: Object, name: str, transform: Transform) -> Object:
-    """``values`` with the field run through ``transform``, if it is there and not null."""
+    """Return ``values`` with ``transform`` applied to the field ``name``, unless that field is missing or null."""
     old = values.get(name)
     if old is None:
         return values
@@ -43,16 +44,16 @@ def change(values: Object, name: str, transform: Transform) -> Object:
 
 
 def change_each(values: Object, name: str, transform: Transform) -> Object:
-    """``values`` with every item of the list (or value of the map) at ``name`` run through ``transform``."""
+    """Return ``values`` with ``transform`` applied to each item of the list, or each value of the map, in the field ``name``."""
     old = values.get(name)
     if not old:
         return values
-    new = each(old, transform)
+    new = map_items(old, transform)
     return values if new is old else {**values, name: new}
 
 
-def each(items: Any, transform: Transform) -> Any:
-    """A list or a map with every item transformed; the same one when none changed."""
+def map_items(items: Any, transform: Transform) -> Any:
+    """Return the list or map with ``transform`` applied to each item or value."""
     result = items
     for key, item in items.items() if isinstance(items, dict) else enumerate(items):
         if (new := transform(item)) is not item:
@@ -63,12 +64,12 @@ def each(items: Any, transform: Transform) -> Any:
 
 
 def without(values: Object, name: str) -> Object:
-    """``values`` without a field; the same dict when it has none."""
+    """Return ``values`` without the field ``name``."""
     return {key: value for key, value in values.items() if key != name} if name in values else values
 
 
 def get_in(obj: Any, *path: str) -> Any:
-    """The value at a path of dict keys, None where something on the way is missing."""
+    """Return the value at a path of dict keys, or None if any key on the path is missing."""
     for name in path:
         if obj is None:
             return None
@@ -76,8 +77,8 @@ def get_in(obj: Any, *path: str) -> Any:
     return obj
 
 
-def changed_spec(obj: Object, transform: Transform) -> Object:
-    """The object with its spec run through ``transform``; a missing spec counts as empty."""
+def map_spec(obj: Object, transform: Transform) -> Object:
+    """Return the object with ``transform`` applied to its spec. A missing spec counts as empty."""
     spec = obj.get("spec")
     if spec is None:
         return {**obj, "spec": transform({})}
@@ -86,7 +87,7 @@ def changed_spec(obj: Object, transform: Transform) -> Object:
 
 
 def keep_status(new: Object, old: Object) -> Object:
-    """``new`` with the status of ``old``: what an update of the main resource does."""
+    """Return ``new`` with the status of ``old``, because an update of the main resource cannot change the status."""
     status = old.get("status")
     if new.get("status") is status:
         return new
@@ -95,15 +96,18 @@ def keep_status(new: Object, old: Object) -> Object:
     return {**new, "status": status}
 
 
-def keep_all_but_bare_status(new: Object, old: Object) -> Object:
-    """``old`` with the status of ``new``, labels and annotations too from ``old``: ResetObjectMetaForStatus of newer kinds."""
-    metadata = {key: value for key, value in new["metadata"].items() if key not in _NOT_THROUGH_STATUS}
-    metadata |= {key: old["metadata"][key] for key in _NOT_THROUGH_STATUS if key in old["metadata"]}
+def keep_all_but_status_and_reset_metadata(new: Object, old: Object) -> Object:
+    """Like ``keep_all_but_status``, but also keep the labels, annotations, finalizers and owner references of ``old``.
+
+    Upstream does this for newer kinds (ResetObjectMetaForStatus).
+    """
+    metadata = {key: value for key, value in new["metadata"].items() if key not in _METADATA_RESET_ON_STATUS_UPDATE}
+    metadata |= {key: old["metadata"][key] for key in _METADATA_RESET_ON_STATUS_UPDATE if key in old["metadata"]}
     return keep_all_but_status({**new, "metadata": metadata}, old)
 
 
-def keeping_phase(phase: str) -> Callable[[Object, Object], Object]:
-    """``keep_all_but_status`` for a kind whose status has a default phase."""
+def status_update_with_default_phase(phase: str) -> Callable[[Object, Object], Object]:
+    """Build a ``prepare_status`` function that works like ``keep_all_but_status`` and defaults ``status.phase`` to ``phase``."""
 
     def prepare(new: Object, old: Object) -> Object:
         status = new.get("status") or {}
@@ -113,10 +117,10 @@ def keeping_phase(phase: str) -> Callable[[Object, Object], Object]:
 
 
 def empty_status(obj: Object) -> Object:
-    """The object with ``status: {}``, as for a newly created workload."""
+    """Return the object with ``status: {}``, as for a newly created workload."""
     return obj if obj.get("status") == {} else {**obj, "status": {}}
 
 
 def without_status(obj: Object) -> Object:
-    """The object without a status."""
+    """Return the object without a status."""
     return {key: value for key, value in obj.items() if key != "status"} if "status" in obj else obj

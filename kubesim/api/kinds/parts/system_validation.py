@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import choice_errors
+from kubesim.api.kinds.parts.checks import enum_errors
 from kubesim.types import Object
 
 _NOT_ON_WINDOWS = (  # Pod fields in upstream's order; dotted names are in the security context
@@ -20,7 +20,9 @@ _CONTAINERS_NOT_ON_WINDOWS = (
     "appArmorProfile", "seLinuxOptions", "seccompProfile", "capabilities", "readOnlyRootFilesystem", "privileged",
     "allowPrivilegeEscalation", "procMount", "runAsUser", "runAsGroup",
 )  # fmt: skip
-_FORBIDDEN: Mapping[str, tuple[Sequence[str], Sequence[str], str]] = {  # Pod fields, container security context fields, and the message
+_FORBIDDEN_BY_OS: Mapping[
+    str, tuple[Sequence[str], Sequence[str], str]
+] = {  # Pod fields, container security context fields, and the message
     "linux": (("securityContext.windowsOptions",), ("windowsOptions",), "windows options cannot be set for a linux pod"),
     "windows": (_NOT_ON_WINDOWS, _CONTAINERS_NOT_ON_WINDOWS, "cannot be set for a windows pod"),
 }
@@ -28,26 +30,33 @@ _MAY_BE_EMPTY = ("hostPID", "hostIPC", "securityContext.sysctls")  # not pointer
 
 
 def each_container(spec: Object, path: str) -> Iterator[tuple[Object, str]]:
-    """All containers of a spec with their paths, in upstream's order (VisitContainersWithPath)."""
+    """Yield each container of a spec with its field path, in upstream's order (VisitContainersWithPath)."""
     for kind in ("initContainers", "containers", "ephemeralContainers"):
         for index, container in enumerate(spec.get(kind) or ()):
             yield container, f"{path}.{kind}[{index}]"
 
 
-def system_errors(spec: Object, path: str) -> list[FieldError]:
-    """Errors of a Pod spec that names its operating system."""
-    name, at = spec["os"].get("name"), f"{path}.os"
+def os_errors(spec: Object, path: str) -> list[FieldError]:
+    """Validate a Pod spec that sets ``os``."""
+    name = spec["os"].get("name")
+    at = f"{path}.os"
     if not name:
         return [field.required(f"{at}.name", "cannot be empty")]
-    if name not in _FORBIDDEN:
-        return choice_errors(name, at, ("linux", "windows"))
-    (own, of_container, detail), context = _FORBIDDEN[name], spec.get("securityContext") or {}
-    wrong: list[FieldError] = []
-    for each in own:
-        value = context.get(each.partition(".")[2]) if "." in each else spec.get(each)
-        if value if each in _MAY_BE_EMPTY else value is not None:
-            wrong.append(field.forbidden(f"{path}.{each}", detail))
-    for container, place in each_container(spec, path):
-        given = container.get("securityContext") or {}
-        wrong += [field.forbidden(f"{place}.securityContext.{each}", detail) for each in of_container if given.get(each) is not None]
-    return wrong
+    if name not in _FORBIDDEN_BY_OS:
+        return enum_errors(name, at, ("linux", "windows"))
+    pod_fields, container_fields, detail = _FORBIDDEN_BY_OS[name]
+    context = spec.get("securityContext") or {}
+    errs: list[FieldError] = []
+    for field_name in pod_fields:
+        value = context.get(field_name.partition(".")[2]) if "." in field_name else spec.get(field_name)
+        is_set = bool(value) if field_name in _MAY_BE_EMPTY else value is not None
+        if is_set:
+            errs.append(field.forbidden(f"{path}.{field_name}", detail))
+    for container, container_path in each_container(spec, path):
+        container_context = container.get("securityContext") or {}
+        errs += [
+            field.forbidden(f"{container_path}.securityContext.{field_name}", detail)
+            for field_name in container_fields
+            if container_context.get(field_name) is not None
+        ]
+    return errs

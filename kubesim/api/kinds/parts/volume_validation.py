@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-from kubesim.api.kinds.parts.checks import required_text_errors
+from kubesim.api.kinds.parts.checks import required_syntax_errors
 from kubesim.api.kinds.parts.volume_sources import sources_errors
 from kubesim.types import Object
 
@@ -17,16 +17,17 @@ SOURCES = (  # in upstream's order: the first one set counts, and any other is f
 
 
 def volumes_errors(volumes: Sequence[Object], path: str) -> tuple[list[FieldError], dict[str, Object]]:
-    """Errors of the volumes at ``path``, and the good ones by name: a mount of a bad one is an error too."""
-    wrong: list[FieldError] = []
-    good: dict[str, Object] = {}
+    """Return the errors of the volumes, and the valid volumes by name. The caller rejects mounts of any other volume."""
+    errs: list[FieldError] = []
+    valid_volumes: dict[str, Object] = {}
     for index, volume in enumerate(volumes):
-        at, name = f"{path}[{index}]", volume.get("name", "")
-        errors = sources_errors(volume, SOURCES, at) + required_text_errors(name, f"{at}.name", names.check_dns_label)
-        if name in good:
-            errors.append(field.duplicate(f"{at}.name", name))
-        if errors:
-            wrong += errors
+        at = f"{path}[{index}]"
+        name = volume.get("name", "")
+        volume_errs = sources_errors(volume, SOURCES, at) + required_syntax_errors(name, f"{at}.name", names.check_dns_label)
+        if name in valid_volumes:
+            volume_errs.append(field.duplicate(f"{at}.name", name))
+        if volume_errs:
+            errs += volume_errs
         else:
-            good[name] = volume
-    return wrong, good
+            valid_volumes[name] = volume
+    return errs, valid_volumes

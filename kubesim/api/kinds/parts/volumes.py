@@ -1,15 +1,14 @@
 """Defaults of volumes: a volume without a source is an emptyDir. Upstream: pkg/apis/core/v1/defaults.go."""
 
-
 from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.types import Object
 
-_MODE = {"defaultMode": 420}
-_FIELD_REF = {"apiVersion": "v1"}
-_TOKEN = {"expirationSeconds": 3600}
-_PLAIN: dict[str, Object] = {
-    "secret": _MODE,
-    "configMap": _MODE,
+_MODE_DEFAULTS = {"defaultMode": 0o644}
+_FIELD_REF_DEFAULTS = {"apiVersion": "v1"}
+_TOKEN_DEFAULTS = {"expirationSeconds": 3600}
+_DEFAULTS_BY_SOURCE: dict[str, Object] = {
+    "secret": _MODE_DEFAULTS,
+    "configMap": _MODE_DEFAULTS,
     "hostPath": {"type": ""},
     "iscsi": {"iscsiInterface": "default"},
     "rbd": {"pool": "rbd", "user": "admin", "keyring": "/etc/ceph/keyring"},
@@ -19,33 +18,33 @@ _PLAIN: dict[str, Object] = {
 
 
 def default_volume(volume: Object) -> Object:
-    """A volume of a Pod with its defaults."""
-    filled = volume
+    """Apply the defaults to a volume of a Pod."""
+    defaulted = volume
     if not any(source is not None for name, source in volume.items() if name != "name"):
         return {**volume, "emptyDir": {}}
-    for name, defaults in _PLAIN.items():
-        if name in filled:
-            filled = change(filled, name, lambda source, defaults=defaults: fill(source, defaults))  # type: ignore[misc]
-    if "downwardAPI" in filled:
-        filled = change(filled, "downwardAPI", lambda source: _default_items(fill(source, _MODE)))
-    if "projected" in filled:
-        filled = change(filled, "projected", _default_projected)
-    if "ephemeral" in filled:
-        filled = change(filled, "ephemeral", lambda source: change(source, "volumeClaimTemplate", default_claim_template))
-    return change(filled, "image", _default_image)
+    for name, defaults in _DEFAULTS_BY_SOURCE.items():
+        if name in defaulted:
+            defaulted = change(defaulted, name, lambda source, defaults=defaults: fill(source, defaults))  # type: ignore[misc]
+    if "downwardAPI" in defaulted:
+        defaulted = change(defaulted, "downwardAPI", lambda source: _default_items(fill(source, _MODE_DEFAULTS)))
+    if "projected" in defaulted:
+        defaulted = change(defaulted, "projected", _default_projected)
+    if "ephemeral" in defaulted:
+        defaulted = change(defaulted, "ephemeral", lambda source: change(source, "volumeClaimTemplate", default_claim_template))
+    return change(defaulted, "image", _default_image)
 
 
 def _default_items(source: Object) -> Object:
-    return change_each(source, "items", lambda item: change(item, "fieldRef", lambda reference: fill(reference, _FIELD_REF)))
+    return change_each(source, "items", lambda item: change(item, "fieldRef", lambda reference: fill(reference, _FIELD_REF_DEFAULTS)))
 
 
 def _default_projected(projected: Object) -> Object:
-    return change_each(fill(projected, _MODE), "sources", _default_source)
+    return change_each(fill(projected, _MODE_DEFAULTS), "sources", _default_source)
 
 
 def _default_source(source: Object) -> Object:
-    filled = change(source, "serviceAccountToken", lambda token: fill(token, _TOKEN))
-    return change(filled, "downwardAPI", _default_items)
+    defaulted = change(source, "serviceAccountToken", lambda token: fill(token, _TOKEN_DEFAULTS))
+    return change(defaulted, "downwardAPI", _default_items)
 
 
 def _default_image(image: Object) -> Object:
@@ -55,5 +54,5 @@ def _default_image(image: Object) -> Object:
 
 
 def default_claim_template(template: Object) -> Object:
-    """A volume claim template inside another object: its spec is a claim's."""
+    """Apply the defaults to the PersistentVolumeClaim template of an ephemeral volume."""
     return change(template, "spec", lambda spec: fill(spec, {"volumeMode": "Filesystem"}))
