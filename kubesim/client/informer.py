@@ -83,7 +83,8 @@ def only_while_any(resource: str) -> Callable[[Function], Function]:
 def told_by(signal: int) -> Callable[[Function], Function]:
     """Declare that a handler is called only for changes whose mask, ``Informer.changed``, has a bit of ``signal``.
 
-    ``signal`` is a bit such as ``GONE``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets. This overrides ``looks_at``.
+    ``signal`` is a bit such as ``GONE``, or a custom bit from ``FIRST_SIGNAL`` on that a keyed handler sets.
+    This declaration overrides ``looks_at``.
     """
 
     def decorate(function: Function) -> Function:

@@ -5,8 +5,8 @@ too long, and is reopened with back-off. A watch resumes from its last revision 
 that revision is compacted there.
 
 A request on a broken connection may or may not have been executed. ``send`` retries until it gets a response, so callers must tolerate a
-409 caused by their own first attempt. ``ask`` does not retry a write: it fails with 503 if the write was certainly not executed, and with
-504 if that is unknown.
+409 caused by their own first attempt. ``ask`` does not retry a write: it fails with 503 if the write was certainly not executed,
+and with 504 if that is unknown.
 
 A network message is a tuple that carries a list of *frames*. ``number`` identifies the request or watch that a frame belongs to.
 

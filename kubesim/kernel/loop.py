@@ -27,8 +27,8 @@ class Kernel(Agenda):
     """Virtual time and the events that are scheduled in it.
 
     ``seed`` decides every random draw. ``shuffle_ties`` runs events of equal time and priority in a random order, to explore schedules that
-    the order of insertion never produces. The class inherits from the compiled ``Agenda``, because ``now_ns``, ``at``, ``after``, ``soon``
-    and ``cancel`` are the hottest calls of a simulation.
+    the order of insertion never produces. The class inherits from the compiled ``Agenda``, because ``now_ns``, ``at``, ``after``,
+    ``soon`` and ``cancel`` are the hottest calls of a simulation.
 
     >>> kernel = Kernel(seed=1)
     >>> handle = kernel.after(1_500_000_000, print, "hello")

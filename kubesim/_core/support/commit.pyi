@@ -9,7 +9,9 @@ from kubesim._core.support.requests import Request, StorageDescriptor
 from kubesim.types import Object
 
 class CommitLog:
-    def __init__(self, clock: Agenda, trace: Trace, compactor: Any, on_policy: Callable[[Any, int], object], audit: list[Any]) -> None: ...
+    def __init__(
+        self, clock: Agenda, trace: Trace, compactor: Any, on_policy: Callable[[Any, int], object], audit: list[Any]
+    ) -> None: ...
     def committed(
         self, request: Request, resource: StorageDescriptor, key: bytes, obj: Object, revision: int, is_deleted: bool
     ) -> None: ...

@@ -333,8 +333,8 @@ cdef class Cache:
 
 
 def distribute(
-    list changes not None, dict by_type not None, tuple type_fields not None, dict selections_of not None,
-    object event_of, object on_missing_version, dict callbacks_by_kind not None, dict woken_selections not None, bint skips_drafts=False,
+    list changes not None, dict by_type not None, tuple type_fields not None, dict selections_of not None, object event_of,
+    object on_missing_version, dict callbacks_by_kind not None, dict woken_selections not None, bint skips_drafts=False,
 ):
     """Turn changes of the store into watch events, and append each event to the ``events`` of the selections that it matches.
 
