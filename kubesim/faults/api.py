@@ -1,7 +1,8 @@
-"""API faults: what can happen to the requests and watches of a client under test, and the rule that applies an active one.
+"""API faults: errors, delays and losses that can be injected into the requests and watches of a client under test.
 
-A fault has a kind, filters (verbs, resources, namespaces, names, users, user agents; an empty filter matches everything) and a frequency
-(``probability``, ``after``, ``times``). ``kubesim.faults.interceptor`` applies them.
+This module lists the kinds of API faults and defines ``Fault``, the rule that says which requests an active fault hits. A rule has a kind,
+filters (verbs, resources, namespaces, names, users, user agents; an empty filter matches everything) and a frequency (``probability``,
+``after``, ``times``). ``kubesim.faults.interceptor`` evaluates the rules for each request.
 """
 
 from collections.abc import Mapping
@@ -15,12 +16,12 @@ from kubesim.kernel.time import SECOND, format_duration
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
 READS = ("get", "list")
 REQUESTS = (*WRITES, *READS, "watch")
-# Each kind, with the verbs that it applies to.
+# The kinds of API faults.
 CONFLICT, TOO_MANY, INTERNAL, UNAVAILABLE = "conflict", "too-many-requests", "internal-error", "unavailable"
 SLOW, LOST_REQUEST, LOST_ANSWER, STALE = "slow", "lost-request", "lost-answer", "stale-read"
 DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE = "drop-event", "delay-event", "cut-watch", "gone"
 COALESCE, CONCURRENT, CRASH_BEFORE, CRASH_AFTER = "coalesce-events", "concurrent-write", "crash-before", "crash-after"
-TABLE = (
+TABLE = (  # (kind, the verbs that it applies to, description)
     (CONFLICT, ("update", "patch", "delete"), "the response is 409 Conflict"),
     (TOO_MANY, REQUESTS, "the response is 429 with Retry-After"),
     (INTERNAL, REQUESTS, "the request is refused with 500"),
@@ -39,14 +40,15 @@ TABLE = (
     (CRASH_AFTER, WRITES, "the controller crashes after the write"),
 )
 KINDS: Mapping[str, tuple[str, ...]] = {kind: verbs for kind, verbs, _ in TABLE}
-ON_EVENTS = (DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE, COALESCE)
+ON_EVENTS = (DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE, COALESCE)  # the kinds that hit single watch events
+# The kinds that ``{random: ...}`` in a scenario injects by default, and the default lag of its stale reads, in revisions.
 RANDOM_KINDS = tuple(kind for kind in KINDS if kind not in (COALESCE, CONCURRENT, CRASH_BEFORE, CRASH_AFTER))
 RANDOM_LAG = 20
 
 
 @dataclass(slots=True, eq=False)
 class Fault:
-    """The rule of an active API fault. ``seen`` counts what it could have hit, ``hits`` what it has hit."""
+    """The rule of an active API fault: which requests or watch events it hits, and how often."""
 
     kind: str
     verbs: tuple[str, ...] = ()
@@ -56,20 +58,20 @@ class Fault:
     users: tuple[str, ...] = ()
     agents: tuple[str, ...] = ()  # prefixes of User-Agent
     probability: float = 1.0
-    times: int = 0  # 0: no limit
-    after: int = 0
+    times: int = 0  # the maximum number of hits; 0 for no limit
+    after: int = 0  # the number of matches that pass unharmed first
     delay_ns: int = SECOND
     retry_after_seconds: int = 1
-    lag: int = 0
+    lag: int = 0  # by how many revisions a stale read is behind; with 0 it reads at ``revision``
     seed: int = 0
     id: int = 0
-    seen: int = 0
-    hits: int = 0
-    revision: int = 0  # of the store when it was added
-    stream: Stream | None = None
+    seen: int = 0  # the number of requests or events that have matched the filters
+    hits: int = 0  # how many of those the fault has hit
+    revision: int = 0  # the store's revision when the fault was added
+    stream: Stream | None = None  # the random numbers for ``probability``
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
-        """Whether a request passes the filters that do not need its object."""
+        """Whether a request passes the filters on verb, resource, user and user agent."""
         if verb not in (self.verbs or KINDS[self.kind]):
             return False
         if self.resources and resource not in self.resources and resource.partition(".")[0] not in self.resources:
@@ -78,11 +80,11 @@ class Fault:
             return False
         return not self.agents or agent.startswith(self.agents)
 
-    def concerns(self, namespace: str, name: str) -> bool:
-        """Whether an object of this name passes the name filter."""
+    def matches_object(self, namespace: str, name: str) -> bool:
+        """Whether an object passes the filters on namespace and name."""
         return (not self.namespaces or namespace in self.namespaces) and (not self.names or name in self.names)
 
-    def strikes(self) -> bool:
+    def decide_hit(self) -> bool:
         """Count a match, and decide whether the fault hits it."""
         self.seen += 1
         if self.seen <= self.after or (self.times and self.hits >= self.times):
@@ -96,20 +98,21 @@ class Fault:
 
     def as_dict(self) -> dict[str, Any]:
         """The fault as JSON, without empty fields."""
-        found: dict[str, Any] = {"id": self.id, "kind": self.kind}
+        fields: dict[str, Any] = {"id": self.id, "kind": self.kind}
         for name in LISTS:
             if getattr(self, name):
-                found[name] = list(getattr(self, name))
-        found |= {"probability": self.probability, "times": self.times, "after": self.after, "seen": self.seen, "hits": self.hits}
+                fields[name] = list(getattr(self, name))
+        fields |= {"probability": self.probability, "times": self.times, "after": self.after, "seen": self.seen, "hits": self.hits}
         if self.kind in (SLOW, DELAY_EVENT, COALESCE, CRASH_BEFORE, CRASH_AFTER):
-            found["delay"] = format_duration(self.delay_ns)
+            fields["delay"] = format_duration(self.delay_ns)
         if self.kind == TOO_MANY:
-            found["retryAfterSeconds"] = self.retry_after_seconds
+            fields["retryAfterSeconds"] = self.retry_after_seconds
         if self.kind == STALE:
-            found["lag"] = self.lag
-        return found
+            fields["lag"] = self.lag
+        return fields
 
 
+# The filter fields of ``Fault``, and the singular spelling that a scenario may use for each.
 LISTS = ("verbs", "resources", "namespaces", "names", "users", "agents")
 SINGLE = {"verb": "verbs", "resource": "resources", "namespace": "namespaces", "name": "names", "user": "users", "agent": "agents"}
 PROBABILITY = satisfying(lambda value: is_number(value) and 0 < value <= 1, "a number above 0 and at most 1")

@@ -1,8 +1,8 @@
-"""What a fault is, what it can reach, and how its parameters are read.
+"""The types that all faults share: ``Kind``, ``Fault``, the ``Target`` cluster, and the validators of fault parameters.
 
-A kind of fault is a function ``begin(target, parameters, stream)`` that does the damage and returns its undo, or None if there is nothing
-to undo. It changes lasting states only through holds (``holds.py``), so that faults can overlap. It draws only from its own stream, so
-that adding a fault changes nothing about the others.
+A kind of fault is implemented by a function ``begin(target, parameters, stream)``, which injects the fault and returns a function that
+undoes it, or None if there is nothing to undo. It makes lasting changes only through the reference-counted ``ActiveEffects``, so that
+faults can overlap. It draws random numbers only from ``stream``, so that adding a fault does not change the other faults.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -29,23 +29,23 @@ CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", 
 
 
 class Provider(Protocol):
-    """The cloud of a node autoscaler. An empty pool, zone or capacity type means any."""
+    """The cloud provider of a node autoscaler. An empty string as pool, zone or capacity type matches any."""
 
     def places(self) -> Collection[tuple[str, str, str]]:
-        """The (pool, zone, capacity type) of everything that it offers."""
+        """Return the (pool, zone, capacity type) of each kind of node that the provider offers."""
 
     def sell_out(self, pool: str, zone: str, capacity_type: str) -> End:
-        """Refuse launches of these nodes; returns what ends that."""
+        """Make launches of the matching nodes fail for lack of capacity. Return a function that undoes this."""
 
     def spot_nodes(self, pool: str, zone: str) -> Sequence[str]:
-        """The names of the spot nodes that run there."""
+        """Return the names of the spot nodes that run in this pool and zone."""
 
     def interrupt(self, node: str, notice_ns: int) -> None:
-        """Take a node away after a notice."""
+        """Reclaim a spot node after a notice period of ``notice_ns``."""
 
 
-class Injecting(Protocol):
-    """The injector, as a fault that begins others uses it."""
+class FaultInjector(Protocol):
+    """The methods of ``Injector`` that a fault uses to begin and end other faults."""
 
     def begin(self, fault: "Fault") -> int:
         """Begin a fault at once, and return its number."""
@@ -55,7 +55,7 @@ class Injecting(Protocol):
 
 
 class Target(Protocol):
-    """What faults need of a cluster."""
+    """The cluster into which faults are injected, reduced to the operations that faults use."""
 
     kernel: Kernel
     kubelets: Kubelets
@@ -65,45 +65,45 @@ class Target(Protocol):
     links: NodeLinks
 
     @property
-    def faults(self) -> Injecting:
+    def faults(self) -> FaultInjector:
         """The injector."""
 
     def warn(self, problem: Problem) -> None:
-        """Add a warning to the cluster's."""
+        """Add a problem to the cluster's warnings."""
 
     def provider(self) -> Provider | None:
-        """The cloud, if the cluster has a node autoscaler."""
+        """The cloud provider, or None if the cluster has no node autoscaler."""
 
     def node_names(self) -> Collection[str]:
         """The names of the nodes that have a kubelet."""
 
     def hosts(self) -> Sequence[str]:
-        """The machines of the control plane; none for one in this process."""
+        """The names of the control plane's simulated machines. Empty unless the control plane has several hosts."""
 
     def host(self, name: str) -> Any:
-        """One of these machines, a ``kubesim.faults.hosts.Host``."""
+        """Return the ``kubesim.faults.hosts.Host`` of this name."""
 
     def controllers(self) -> Sequence[str]:
-        """The names of the user's own controllers."""
+        """The names of the controllers that the user has added."""
 
     def components(self) -> Sequence[str]:
-        """The components that can crash or be paused."""
+        """The names of the components that can crash or be paused."""
 
     def crash(self, component: str, host: str) -> End:
-        """Kill a component (on one host, or everywhere when ``host`` is empty); returns what starts it again."""
+        """Kill a component on one host, or on all if ``host`` is empty. Return a function that restarts it."""
 
     def pause(self, component: str, host: str) -> End:
-        """Freeze a component, and queue its messages; returns what resumes it."""
+        """Freeze a component and queue its incoming messages. Return a function that resumes it."""
 
     def slow_disk(self, host: str, latency_ns: int) -> End:
-        """Set the fsync latency of the etcd member on a host; returns what restores it."""
+        """Set the fsync latency of the etcd member on a host. Return a function that restores the latency."""
 
     def delete_pod(self, namespace: str, name: str) -> None:
         """Delete a Pod as a user does."""
 
 
 class Parameter(NamedTuple):
-    """A parameter of a fault; ``read(value, target)`` raises ValueError with what was expected."""
+    """A parameter of a kind of fault. ``read(value, target)`` returns the validated value, or raises ValueError."""
 
     name: str
     read: Callable[[Any, Target], Any]
@@ -112,23 +112,25 @@ class Parameter(NamedTuple):
 
 
 class Kind(NamedTuple):
-    """A kind of fault. ``lasting``: it needs a duration, without which it would never end.
+    """A kind of fault, such as ``fail-node``.
 
-    ``check`` yields (parameter, message) for what is wrong with the parameters taken together.
+    ``check`` validates the parameters in combination, and yields (parameter name, message) for each problem.
     """
 
     name: str
     summary: str
     begin: Begin
     parameters: tuple[Parameter, ...] = ()
-    lasting: bool = False
+    needs_duration: bool = False  # a duration is required, because the fault would otherwise generate events forever
     check: Callable[[Target, Parameters], Iterable[tuple[str, str]]] = lambda target, parameters: ()
 
 
 class Fault(NamedTuple):
-    """A fault with its time: ``at_ns`` from the start of the scenario, ``duration_ns`` None for one that lasts until it is ended.
+    """One fault to inject: its kind, parameters and timing.
 
-    ``is_rule`` marks an API fault that was written as ``{kind: ...}`` without times. The server responds with its rule, not its number.
+    ``at_ns`` counts from the start of the scenario. With a ``duration_ns`` of None, the fault lasts until it is ended explicitly.
+    ``is_rule`` marks an API fault that was written as ``{kind: ...}`` without ``at`` or ``duration``. When such a fault is posted to the
+    HTTP server, the response shows its matching rule (``kubesim.faults.api.Fault``) instead of its number.
     """
 
     kind: Kind
@@ -140,22 +142,22 @@ class Fault(NamedTuple):
     is_rule: bool = False
 
 
-def shaped(read: checker.Reader) -> Callable[[Any, Target], Any]:
-    """The reader of a parameter that does not depend on the cluster."""
+def ignoring_target(read: checker.Reader) -> Callable[[Any, Target], Any]:
+    """Turn a validator ``read(value)`` into a ``Parameter.read`` function, which also receives the target."""
     return lambda value, target: read(value)
 
 
 def number(low: int, high: int) -> Callable[[Any, Target], int]:
-    """A whole number in a range."""
-    return shaped(checker.whole(low, high))
+    """Return a validator for integers from ``low`` to ``high``."""
+    return ignoring_target(checker.whole(low, high))
 
 
-span = shaped(read_duration)
-factor = shaped(checker.number(1, 10_000))
+duration = ignoring_target(read_duration)
+factor = ignoring_target(checker.number(1, 10_000))
 
 
 def node(value: Any, target: Target) -> str:
-    """The name of a node."""
+    """Validate the name of a node."""
     names = target.node_names()
     if not isinstance(value, str) or value not in names:
         example = f", such as {min(names)}" if names else ""
@@ -164,7 +166,7 @@ def node(value: Any, target: Target) -> str:
 
 
 def nodes(value: Any, target: Target) -> list[str]:
-    """A list of nodes, not empty, or a single one."""
+    """Validate a non-empty list of node names, or a single name. Return a list."""
     values = value if isinstance(value, list | tuple) else [value]
     if not values:
         raise ValueError("expected at least one node")
@@ -172,38 +174,38 @@ def nodes(value: Any, target: Target) -> list[str]:
 
 
 def text(value: Any, target: Target) -> str:
-    """A string that is not empty."""
+    """Validate a non-empty string."""
     if not isinstance(value, str) or not value:
         raise ValueError("expected a string")
     return value
 
 
 def controller(value: Any, target: Target) -> str:
-    """The name of one of the user's own controllers."""
+    """Validate the name of a controller that the user has added."""
     if value not in target.controllers():
         raise ValueError(f"there is no such controller; expected {', '.join(target.controllers()) or 'one from add_controller'}")
     return str(value)
 
 
 def percent(value: Any, target: Target) -> int:
-    """A share as ``"95%"`` or a number from 0 to 100."""
-    found = value.removesuffix("%") if isinstance(value, str) else value
-    if isinstance(found, str) and found.isdigit():
-        found = int(found)
-    if isinstance(found, bool) or not isinstance(found, int) or not 0 <= found <= 100:
+    """Parse a percentage, given as ``"95%"`` or as an integer from 0 to 100."""
+    amount = value.removesuffix("%") if isinstance(value, str) else value
+    if isinstance(amount, str) and amount.isdigit():
+        amount = int(amount)
+    if isinstance(amount, bool) or not isinstance(amount, int) or not 0 <= amount <= 100:
         raise ValueError('expected a percentage from "0%" to "100%"')
-    return found
+    return amount
 
 
 def selector(value: Any, target: Target) -> Selector:
-    """A label selector as kubectl takes it."""
+    """Parse a label selector in kubectl's syntax."""
     if not isinstance(value, str):
         raise ValueError('expected a label selector such as "app=web"')
     return parse(value)
 
 
 def component(value: Any, target: Target) -> str:
-    """A component of the control plane, or "kubelet"."""
+    """Validate the name of a component: one of ``target.components()``, or "kubelet"."""
     known = (*target.components(), "kubelet")
     if value not in known:
         raise ValueError(f"there is no such component; expected one of {', '.join(known)}")
@@ -211,9 +213,9 @@ def component(value: Any, target: Target) -> str:
 
 
 def host(value: Any, target: Target) -> str:
-    """A machine of the control plane."""
+    """Validate the name of a control plane host."""
     known = target.hosts()
     if value not in known:
-        found = f"one of {', '.join(known)}" if known else "a cluster with control_planes above 1"
-        raise ValueError(f"there is no such host; expected {found}")
+        expected = f"one of {', '.join(known)}" if known else "a cluster with control_planes above 1"
+        raise ValueError(f"there is no such host; expected {expected}")
     return str(value)

@@ -1,70 +1,79 @@
-"""States that several faults can hold at once. A state lasts until the last of them has ended."""
+"""Reference counting for the effects of faults, so that faults can overlap.
+
+An effect is a lasting change such as "this node is powered off", identified by a key. Several faults can hold a reference to the same
+effect. The first applies it, and it is undone only when the last of them has ended.
+"""
 
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-End = Callable[[], object]
+End = Callable[[], object]  # a function that ends a fault or one of its effects
 
 
 @dataclass(slots=True)
-class _State:
+class _Effect:
     apply: Callable[[Any], object]
     undo: End
-    values: dict[object, Any] = field(default_factory=dict)  # by a token for each holder
+    levels: dict[object, Any] = field(default_factory=dict)  # the level that each fault has requested, by a unique token
 
 
 class Holds:
-    """The held states of one target, by key."""
+    """The effects that faults currently have on one cluster or set of hosts, by key."""
 
     def __init__(self) -> None:
-        self._states: dict[Hashable, _State] = {}
+        self._effects: dict[Hashable, _Effect] = {}
 
     def __contains__(self, key: Hashable) -> bool:
-        return key in self._states
+        return key in self._effects
 
     def hold(self, key: Hashable, begin: End, undo: End) -> End:
-        """Call ``begin`` unless the state is held already. Returns what ends this hold; the last to end calls the first's ``undo``."""
+        """Take a reference to an effect, and call ``begin`` if it is the first. Return a function that drops the reference.
+
+        When the last reference is dropped, the ``undo`` that was given with the first reference is called.
+        """
         return self.hold_level(key, True, lambda level: begin(), undo)
 
     def hold_level(self, key: Hashable, level: Any, apply: Callable[[Any], object], undo: End) -> End:
-        """Like ``hold`` for a state with a level, such as a latency. ``apply`` is called whenever the highest level changes."""
-        state = self._states.setdefault(key, _State(apply, undo))
-        is_higher = not state.values or level > max(state.values.values())
+        """Like ``hold``, for an effect with a level, such as a latency. ``apply(level)`` is called when the highest level changes."""
+        effect = self._effects.setdefault(key, _Effect(apply, undo))
+        is_higher = not effect.levels or level > max(effect.levels.values())
         token = object()
-        state.values[token] = level
+        effect.levels[token] = level
         if is_higher:
-            state.apply(level)
-        return partial(self._end, key, token)
+            effect.apply(level)
+        return partial(self._drop_reference, key, token)
 
-    def _end(self, key: Hashable, token: object) -> None:
-        state = self._states.get(key)
-        if state is None or token not in state.values:
+    def _drop_reference(self, key: Hashable, token: object) -> None:
+        effect = self._effects.get(key)
+        if effect is None or token not in effect.levels:
             return
-        level = state.values.pop(token)
-        if not state.values:
+        level = effect.levels.pop(token)
+        if not effect.levels:
             self.release(key)
-        elif (highest := max(state.values.values())) < level:
-            state.apply(highest)
+            return
+        highest = max(effect.levels.values())
+        if highest < level:
+            effect.apply(highest)
 
     def release(self, key: Hashable) -> None:
-        """End a state for all its holders, as a manual repair does."""
-        if (state := self._states.pop(key, None)) is not None:
-            state.undo()
+        """Undo an effect now, however many faults refer to it. Manual repairs use this."""
+        if (effect := self._effects.pop(key, None)) is not None:
+            effect.undo()
 
     def release_all(self) -> None:
-        """End every state, the latest first."""
-        for key in reversed(list(self._states)):
+        """Undo all effects, the newest first."""
+        for key in reversed(list(self._effects)):
             self.release(key)
 
 
-def end_all(ends: Iterable[End]) -> End:
-    """Combine ends into one. ``ends`` is consumed now."""
-    listed = list(ends)
+def end_all(undos: Iterable[End]) -> End:
+    """Return one function that calls all of ``undos`` in order. The iterable is consumed immediately."""
+    functions = list(undos)
 
-    def end() -> None:
-        for each in listed:
-            each()
+    def undo_all() -> None:
+        for undo in functions:
+            undo()
 
-    return end
+    return undo_all

@@ -13,6 +13,7 @@ from kubesim.kernel.durations import Nanoseconds
 if TYPE_CHECKING:
     from kubesim.faults.hosts import Host, Hosts
 
+# The first item of the key under which an effect of a fault is reference-counted.
 OFF, KILLED, PAUSED, ISOLATED, CUT, SLOW, SPLIT = "off", "killed", "paused", "isolated", "cut", "slow", "split"
 
 
@@ -27,7 +28,7 @@ class HostStates:
         self._holds = Holds()
 
     def kill(self, name: str, process: str | None = None) -> End:
-        """Power off a host, or kill one of its processes."""
+        """Power off a host, or kill only ``process`` on it."""
         host = self._hosts[name]
         if process is None:
             return self._holds.hold((OFF, name), host.kill, partial(self._boot, host))
@@ -45,24 +46,27 @@ class HostStates:
                 host.pause(process)
 
     def pause(self, name: str, process: str | None = None) -> End:
-        """Freeze all processes of a host, or one."""
+        """Freeze all processes of a host, or only ``process``."""
         host = self._hosts[name]
         processes = host.processes if process is None else [process]
-        return end_all(self._holds.hold((PAUSED, name, each), partial(host.pause, each), partial(host.resume, each)) for each in processes)
+        return end_all(
+            self._holds.hold((PAUSED, name, each), partial(host.pause, each), partial(host.resume, each)) for each in processes
+        )
 
     def isolate(self, name: str) -> End:
         """Disconnect a host from all others."""
         return self._holds.hold((ISOLATED, name), self._hosts[name].isolate, self._hosts[name].rejoin)
 
     def cut(self, name: str, other: str, *, one_way: bool = False) -> End:
-        """Drop the traffic to another host, and from it unless ``one_way``."""
+        """Drop the traffic from host ``name`` to ``other``, and in the reverse direction too unless ``one_way``."""
         directions = [(name, other)] if one_way else [(name, other), (other, name)]
         return end_all(self._cut(*direction) for direction in directions)
 
     def _cut(self, source: str, destination: str) -> End:
         network = self._hosts.network
-        on_links = partial(self._hosts.for_links, self._hosts[source], destination)
-        cut, mend = partial(network.cut, one_way=True), partial(network.mend, one_way=True)
+        on_links = partial(self._hosts.for_each_link, self._hosts[source], destination)
+        cut = partial(network.cut, one_way=True)
+        mend = partial(network.mend, one_way=True)
         return self._holds.hold((CUT, source, destination), partial(on_links, cut), partial(on_links, mend))
 
     def slow(self, name: str, other: str, latency_ns: int) -> End:
@@ -71,25 +75,27 @@ class HostStates:
         def set_latency(latency_ns: int) -> None:
             self._hosts[name].slow_link(other, Nanoseconds(latency_ns))
 
-        restore = partial(set_latency, self._hosts.usual.latency_ns)
+        restore = partial(set_latency, self._hosts.default_link.latency_ns)
         return self._holds.hold_level((SLOW, *sorted((name, other))), latency_ns, set_latency, restore)
 
     def partition(self, groups: Iterable[Iterable[str]]) -> End:
         """Let messages pass only within groups. Two hosts reach each other if no partition separates them."""
         split = tuple(tuple(group) for group in groups)
-        return self._holds.hold((SPLIT, split), partial(self._hosts.add_partition, split), partial(self._hosts.remove_partition, split))
+        add = partial(self._hosts.add_partition, split)
+        remove = partial(self._hosts.remove_partition, split)
+        return self._holds.hold((SPLIT, split), add, remove)
 
     # -- manual repairs, which take effect even if the faults are still active --
 
     def restart(self, name: str, process: str | None = None) -> None:
-        """Power on a host and start all its processes, or start one."""
+        """Power on a host and start all its processes, or start only ``process``."""
         for each in self._hosts[name].process_names(process):
             self._holds.release((KILLED, name, each))
         if process is None:
             self._holds.release((OFF, name))
 
     def resume(self, name: str, process: str | None = None) -> None:
-        """Resume all processes of a host, or one."""
+        """Resume all processes of a host, or only ``process``."""
         for each in self._hosts[name].process_names(process):
             self._holds.release((PAUSED, name, each))
 

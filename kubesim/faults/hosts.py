@@ -1,7 +1,8 @@
-"""The machines under a control plane, and how they fail.
+"""The simulated machines of a highly available control plane or an etcd cluster, and the operations that make them fail.
 
-A host is a few processes, each with its addresses (``places``) in the network. The methods here act at once and unconditionally. Faults
-call them through ``HostStates``, which knows what other faults hold, and ``cluster.hosts`` goes through the faults.
+A host runs a few processes, and each process has one or more addresses in the simulated network (``places``), such as ``<host>/etcd``. The
+methods here take effect immediately, regardless of any active faults. Faults call them through ``HostStates``, which handles overlapping
+faults. The hosts that users get from ``cluster.hosts`` are wrappers that inject faults.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -16,36 +17,42 @@ from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND
 
-Partition = tuple[tuple[str, ...], ...]  # groups of hosts
-INSIDE = LinkProfile(latency_ns=20 * MICROSECOND, quantum_ns=100 * MICROSECOND)
+Partition = tuple[tuple[str, ...], ...]  # groups of host names
+INSIDE = LinkProfile(latency_ns=20 * MICROSECOND, quantum_ns=100 * MICROSECOND)  # between two processes of one host
 
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """What a host can do to a process: start it, stop it (``power_lost``: and tell nobody), pause and resume it."""
+    """A simulated process on a host, with the functions that start, stop, pause and resume it.
+
+    The argument of ``stop`` is true if the host has lost power, in which case the process's peers are not notified.
+    """
 
     name: str
-    places: tuple[str, ...]  # in the network
+    places: tuple[str, ...]  # its addresses in the simulated network
     start: Callable[[], object]
     stop: Callable[[bool], object]
     pause: Callable[[], object]
     resume: Callable[[], object]
-    member: MemberFaults | None = None  # of an etcd process
+    member: MemberFaults | None = None  # injects disk and clock faults; only an etcd process has this
 
 
 def etcd_process(etcd: EtcdCluster, host: str) -> Process:
-    """The process of the etcd member on a host. Its place in the network is ``<host>/etcd``."""
-    place = f"{host}/etcd"
+    """Return the process of the etcd member on a host. Its network address is ``<host>/etcd``."""
+    address = f"{host}/etcd"
 
     def stop(power_lost: bool) -> None:
-        (etcd.power_off if power_lost else etcd.kill)(place)
+        if power_lost:
+            etcd.power_off(address)
+        else:
+            etcd.kill(address)
 
-    start, pause, resume = (partial(method, place) for method in (etcd.restart, etcd.pause, etcd.resume))
-    return Process("etcd", (place,), start, stop, pause, resume, MemberFaults(etcd, place))
+    start, pause, resume = (partial(method, address) for method in (etcd.restart, etcd.pause, etcd.resume))
+    return Process("etcd", (address,), start, stop, pause, resume, MemberFaults(etcd, address))
 
 
 class Losses(NamedTuple):
-    """The shares of the messages on a link that are lost, duplicated and reordered."""
+    """The fractions of the messages on a link that are lost, duplicated and reordered."""
 
     loss: float = 0.0
     duplication: float = 0.0
@@ -67,10 +74,10 @@ class Host:
 
     @property
     def places(self) -> list[str]:
-        """Its places in the network."""
-        return [place for process in self.processes.values() for place in process.places]
+        """The network addresses of all its processes."""
+        return [address for process in self.processes.values() for address in process.places]
 
-    def _chosen(self, process: str | None) -> list[Process]:
+    def _select_processes(self, process: str | None) -> list[Process]:
         if process is None:
             return list(self.processes.values())
         if process not in self.processes:
@@ -78,51 +85,51 @@ class Host:
         return [self.processes[process]]
 
     def process_names(self, process: str | None) -> list[str]:
-        """All its processes for None, else this one. Raises ValueError for an unknown process."""
-        return [each.name for each in self._chosen(process)]
+        """Return ``[process]``, or the names of all processes if it is None. Raises ValueError for an unknown process."""
+        return [each.name for each in self._select_processes(process)]
 
     def power_on(self) -> None:
         """Bring the host back onto the network, without starting a process."""
         self.is_up = True
-        for place in self.places:
-            self._hosts.network.host_up(place)
+        for address in self.places:
+            self._hosts.network.host_up(address)
 
     def kill(self, process: str | None = None) -> None:
         """Power off the host, losing unsynced data. With ``process``, kill only that one (SIGKILL), which resets its connections."""
         power_lost = process is None
         if power_lost:
             self.is_up = False
-            for place in self.places:
-                self._hosts.network.host_down(place)
-        for each in self._chosen(process):
+            for address in self.places:
+                self._hosts.network.host_down(address)
+        for each in self._select_processes(process):
             each.stop(power_lost)
 
     def restart(self, process: str | None = None) -> None:
         """Power on the host, or start one process. Running processes are not affected."""
         if process is None:
             self.power_on()
-        for each in self._chosen(process):
+        for each in self._select_processes(process):
             each.start()
 
     def pause(self, process: str | None = None) -> None:
         """Suspend the host or one process (SIGSTOP). Incoming messages are queued."""
-        for each in self._chosen(process):
+        for each in self._select_processes(process):
             each.pause()
 
     def resume(self, process: str | None = None) -> None:
         """Undo ``pause``."""
-        for each in self._chosen(process):
+        for each in self._select_processes(process):
             each.resume()
 
     def isolate(self) -> None:
         """Disconnect the host from all others."""
         self._hosts.isolated[self.name] = None
-        self._hosts.draw_groups()
+        self._hosts.apply_partitions()
 
     def rejoin(self) -> None:
         """Undo ``isolate``."""
         self._hosts.isolated.pop(self.name, None)
-        self._hosts.draw_groups()
+        self._hosts.apply_partitions()
 
     def slow(self, latency: Duration) -> None:
         """Set the latency of all links of the host, such as ``"50ms"``. Raises ValueError for an invalid duration."""
@@ -132,34 +139,37 @@ class Host:
 
     def slow_link(self, other: str, latency: Duration) -> None:
         """Set the latency to and from another host. Raises ValueError for an unknown host or an invalid duration."""
-        profile = replace(self._hosts.usual, latency_ns=duration_ns("latency", latency))
-        self._hosts.for_links(self, other, lambda a, b: self._hosts.set_link(a, b, profile))
+        profile = replace(self._hosts.default_link, latency_ns=duration_ns("latency", latency))
+        self._hosts.for_each_link(self, other, lambda a, b: self._hosts.set_link(a, b, profile))
 
     def cut(self, other: str, *, one_way: bool = False) -> None:
         """Drop traffic to another host, and from it unless ``one_way``. Raises ValueError for an unknown host."""
-        self._hosts.for_links(self, other, lambda a, b: self._hosts.network.cut(a, b, one_way=one_way))
+        self._hosts.for_each_link(self, other, lambda a, b: self._hosts.network.cut(a, b, one_way=one_way))
 
     def mend(self, other: str) -> None:
         """Undo ``cut`` and ``slow_link``."""
         hosts = self._hosts
 
-        def mend(place: str, there: str) -> None:
-            hosts.network.mend(place, there)
-            hosts.set_link(place, there, hosts.usual)
+        def mend(address: str, peer: str) -> None:
+            hosts.network.mend(address, peer)
+            hosts.set_link(address, peer, hosts.default_link)
 
-        self._hosts.for_links(self, other, mend)
+        self._hosts.for_each_link(self, other, mend)
 
     def lose_messages(self, losses: Losses) -> Callable[[], None]:
-        """Make the links between its etcd member and the others unreliable, and return the undo. Of several, the worst counts."""
-        place = f"{self.name}/etcd"
-        active = self._hosts.losses.setdefault(place, [])
+        """Make the links between this host's etcd member and the other members unreliable. Return a function that undoes this.
+
+        If several such faults affect a link, the highest of each rate applies.
+        """
+        address = f"{self.name}/etcd"
+        active = self._hosts.losses.setdefault(address, [])
 
         def undo() -> None:
             active.remove(losses)
-            self._hosts.refresh_member_links(place)
+            self._hosts.refresh_member_links(address)
 
         active.append(losses)
-        self._hosts.refresh_member_links(place)
+        self._hosts.refresh_member_links(address)
         return undo
 
 
@@ -168,30 +178,30 @@ class Hosts(Mapping[str, Host]):
 
     def __init__(self, network: Network, usual: LinkProfile) -> None:
         self.network = network
-        self.usual = usual
-        self.isolated: dict[str, None] = {}
+        self.default_link = usual  # the profile of a healthy link between two hosts
+        self.isolated: dict[str, None] = {}  # an ordered set of host names
         self._hosts: dict[str, Host] = {}
         self._partitions: list[Partition] = []
         self.states = HostStates(self)
-        self.losses: dict[str, list[Losses]] = {}  # by the place of an etcd member
-        self._member_links: dict[frozenset[str], LinkProfile] = {}  # as last set, without the losses
+        self.losses: dict[str, list[Losses]] = {}  # the active message faults, by the address of an etcd member
+        self._member_links: dict[frozenset[str], LinkProfile] = {}  # the links between etcd members, before losses are applied
 
     def __repr__(self) -> str:
         return f"<Hosts: {', '.join(self)}>"
 
     def add(self, name: str, processes: Iterable[Process]) -> Host:
-        """Add a host; its processes reach one another faster than others do."""
+        """Add a host. The links between its processes get the low latency of ``INTRA_HOST_LINK``."""
         host = self._hosts[name] = Host(self, name, processes)
         places = host.places
-        for place in places:
+        for address in places:
             for other in places:
-                if other != place:
-                    self.network.set_link(place, other, INSIDE, one_way=True)
+                if other != address:
+                    self.network.set_link(address, other, INSIDE, one_way=True)
         return host
 
     def __getitem__(self, name: str) -> Host:
         if name not in self._hosts:
-            raise KeyError(self._unknown(name))
+            raise KeyError(self._unknown_host_message(name))
         return self._hosts[name]
 
     def __iter__(self) -> Iterator[str]:
@@ -204,17 +214,17 @@ class Hosts(Mapping[str, Host]):
         """Allow traffic only within each group; unlisted hosts form one more group. Raises ValueError for an unknown host."""
         split = tuple(tuple(self.known(name).name for name in group) for group in groups)
         self._partitions = [split] if split else []
-        self.draw_groups()
+        self.apply_partitions()
 
     def add_partition(self, split: Partition) -> None:
-        """Add a partition to those in force."""
+        """Add a network partition to the active ones."""
         self._partitions.append(split)
-        self.draw_groups()
+        self.apply_partitions()
 
     def remove_partition(self, split: Partition) -> None:
         """Undo ``add_partition``."""
         self._partitions = [each for each in self._partitions if each != split]
-        self.draw_groups()
+        self.apply_partitions()
 
     def heal(self) -> None:
         """Repair all links, restart killed hosts and resume paused ones."""
@@ -222,47 +232,53 @@ class Hosts(Mapping[str, Host]):
         self.isolated.clear()
         self.network.heal()
         for host in self._hosts.values():
-            host.slow(Nanoseconds(self.usual.latency_ns))
+            host.slow(Nanoseconds(self.default_link.latency_ns))
             host.resume()
             host.restart()
 
-    def draw_groups(self) -> None:
-        """Tell the network which places reach one another: those of hosts that are on the same side of every partition."""
-        partitions = [*self._partitions, *(((name,),) for name in self.isolated)]
+    def apply_partitions(self) -> None:
+        """Update the network so that two hosts reach each other only if they are on the same side of every partition."""
+        isolations = (((name,),) for name in self.isolated)  # an isolated host is a partition with one group of one host
+        partitions = [*self._partitions, *isolations]
         groups: dict[tuple[int, ...], list[str]] = {}
         for name, host in self._hosts.items():
+            # For each partition, the number of the host's group; 0 if the partition does not list the host.
             sides = tuple(next((number for number, group in enumerate(split, 1) if name in group), 0) for split in partitions)
             if any(sides):
                 groups.setdefault(sides, []).extend(host.places)
         self.network.partition(*groups.values())
 
-    def set_link(self, place: str, there: str, profile: LinkProfile) -> None:
-        """Change a link; messages between etcd members are background events, since heartbeats never end."""
-        is_etcd = place.endswith("/etcd") and there.endswith("/etcd")
+    def set_link(self, address: str, peer: str, profile: LinkProfile) -> None:
+        """Set the profile of the link between two addresses.
+
+        A link between etcd members also gets their active losses. Its messages are background events (``standing``), because heartbeats
+        would otherwise keep the cluster from ever being idle.
+        """
+        is_etcd = address.endswith("/etcd") and peer.endswith("/etcd")
         if is_etcd:
-            self._member_links[frozenset((place, there))] = profile
-            active = [Losses(), *self.losses.get(place, ()), *self.losses.get(there, ())]
+            self._member_links[frozenset((address, peer))] = profile
+            active = [Losses(), *self.losses.get(address, ()), *self.losses.get(peer, ())]
             loss, duplication, reorder = map(max, zip(*active, strict=True))
             profile = replace(profile, loss=loss, duplication=duplication, reorder=reorder)
-        self.network.set_link(place, there, replace(profile, standing=is_etcd))
+        self.network.set_link(address, peer, replace(profile, standing=is_etcd))
 
-    def refresh_member_links(self, place: str) -> None:
+    def refresh_member_links(self, address: str) -> None:
         """Apply the current losses to the links between an etcd member and the others."""
-        for there in (f"{name}/etcd" for name, host in self._hosts.items() if "etcd" in host.processes):
-            if there != place:
-                self.set_link(place, there, self._member_links.get(frozenset((place, there)), self.usual))
+        for peer in (f"{name}/etcd" for name, host in self._hosts.items() if "etcd" in host.processes):
+            if peer != address:
+                self.set_link(address, peer, self._member_links.get(frozenset((address, peer)), self.default_link))
 
-    def for_links(self, host: Host, other: str, function: Callable[[str, str], Any]) -> None:
-        """Call a function for each pair of places of two hosts."""
-        for place in host.places:
-            for there in self.known(other).places:
-                function(place, there)
+    def for_each_link(self, host: Host, other: str, function: Callable[[str, str], Any]) -> None:
+        """Call ``function(address, peer)`` for each address of ``host`` and each address of the host named ``other``."""
+        for address in host.places:
+            for peer in self.known(other).places:
+                function(address, peer)
 
     def known(self, name: str) -> Host:
-        """The host of this name. Raises ValueError."""
+        """Return the host of this name. Unlike indexing, raises ValueError if there is none."""
         if name not in self._hosts:
-            raise ValueError(self._unknown(name))
+            raise ValueError(self._unknown_host_message(name))
         return self._hosts[name]
 
-    def _unknown(self, name: str) -> str:
+    def _unknown_host_message(self, name: str) -> str:
         return f"host {name!r} does not exist; expected one of {', '.join(self._hosts)}"

@@ -1,6 +1,6 @@
-"""Begin and end faults at their times, and log both. Every fault passes through here, whichever way it came in.
+"""Begins and ends a cluster's faults at their times, and logs both. All faults pass through here, whether from a file, HTTP or Python.
 
-A fault that begins or ends in the future keeps a cluster from being converged.
+The timers are ordinary events, so a cluster does not count as converged while a fault is still scheduled to begin or end.
 """
 
 from collections import Counter
@@ -15,7 +15,7 @@ from kubesim.kernel.rng import Stream
 
 
 class Entry(NamedTuple):
-    """One line of the log: ``what`` is "begins" or "ends", and ``number`` is the fault's."""
+    """One entry of the fault log. ``what`` is "begins" or "ends", and ``number`` identifies the fault."""
 
     time_ns: int
     name: str
@@ -25,12 +25,12 @@ class Entry(NamedTuple):
 
 
 class Injector:
-    """The faults of one cluster."""
+    """Schedules, begins and ends the faults of one cluster. Each fault is identified by a serial number."""
 
     def __init__(self, target: Target) -> None:
         self.target = target
-        self._open: dict[int, tuple[Fault, End]] = {}
-        self._waiting: dict[int, Fault] = {}
+        self._active: dict[int, tuple[Fault, End]] = {}  # by number: the fault and the function that undoes it
+        self._scheduled: dict[int, Fault] = {}  # by number: the faults that have not begun yet
         self._count = 0
         self._stream_counts: Counter[str] = Counter()
         self.log: list[Entry] = []
@@ -42,7 +42,7 @@ class Injector:
         """Schedule a fault relative to now, and return its number."""
         self._count += 1
         kernel = self.target.kernel
-        self._waiting[self._count] = fault
+        self._scheduled[self._count] = fault
         kernel.at(kernel.now_ns + fault.at_ns, self._begin, fault, self._count)
         return self._count
 
@@ -51,46 +51,46 @@ class Injector:
         return [self.schedule(fault) if fault.at_ns else self.begin(fault) for fault in from_value(document, self.target)]
 
     def begin(self, fault: Fault) -> int:
-        """Begin at once, whatever the fault's time; return its number for ``end``."""
+        """Begin a fault now, ignoring its ``at_ns``. Return the number to pass to ``end``."""
         self._count += 1
         self._begin(fault, self._count)
         return self._count
 
     def _begin(self, fault: Fault, number: int) -> None:
-        self._waiting.pop(number, None)
-        self._note(fault, "begins", number)
-        end = fault.kind.begin(self.target, fault.parameters, self._stream(fault))
+        self._scheduled.pop(number, None)
+        self._log_event(fault, "begins", number)
+        end = fault.kind.begin(self.target, fault.parameters, self._new_stream(fault))
         if end is not None:
-            self._open[number] = (fault, end)
+            self._active[number] = (fault, end)
             if fault.duration_ns is not None:
                 self.target.kernel.after(fault.duration_ns, self.end, number)
 
-    def _stream(self, fault: Fault) -> Stream:
-        """A stream that depends on the cluster's seed and on this fault, but not on different faults."""
-        plain = [value for value in fault.parameters.values() if isinstance(value, str | int | list)]
-        name = f"fault/{fault.kind.name}/{fault.seed}/{fault.at_ns}/{plain}"
+    def _new_stream(self, fault: Fault) -> Stream:
+        """Return a random stream that depends on the cluster's seed and on this fault, but not on unrelated faults."""
+        simple_values = [value for value in fault.parameters.values() if isinstance(value, str | int | list)]
+        name = f"fault/{fault.kind.name}/{fault.seed}/{fault.at_ns}/{simple_values}"
         self._stream_counts[name] += 1
         return self.target.kernel.rng(f"{name}/{self._stream_counts[name]}")
 
     def end(self, number: int) -> None:
-        """End a fault; one that has ended, or has nothing to undo, stays as it is."""
-        found = self._open.pop(number, None)
+        """End a fault. Does nothing if it has ended already or has nothing to undo."""
+        found = self._active.pop(number, None)
         if found is not None:
             fault, undo = found
             undo()
-            self._note(fault, "ends", number)
+            self._log_event(fault, "ends", number)
 
     def end_all(self) -> None:
         """End every active fault, the latest first."""
-        for number in sorted(self._open, reverse=True):
+        for number in sorted(self._active, reverse=True):
             self.end(number)
 
     def active(self) -> dict[int, Fault]:
         """The faults that have begun and can still be ended, by number."""
-        return {number: fault for number, (fault, _) in self._open.items()}
+        return {number: fault for number, (fault, _) in self._active.items()}
 
     def repaired(self, is_undone: Callable[[Fault], bool]) -> None:
-        """End the faults whose damage the caller has undone, as by booting a node."""
+        """End the active faults for which ``is_undone`` is true. Call this after a manual repair, such as booting a node."""
         for number, fault in self.active().items():
             if is_undone(fault):
                 self.end(number)
@@ -100,15 +100,18 @@ class Injector:
         return dict(sorted(Counter(entry.kind for entry in self.log if entry.what == "begins").items()))
 
     def without_effect(self) -> list[Problem]:
-        """Return warnings for the end of a run: the faults that have not begun, and API faults that hit no request."""
-        found = []
-        if late := sorted({fault.kind.name for fault in self._waiting.values()}):
-            found.append(Problem("faults", f"the run ended before {len(self._waiting)} of them began: {', '.join(late)}"))
-        if (kinds := [kind for kind in self.counts() if kind in API_KINDS]) and not self.target.api.log:
-            found.append(Problem("faults", f"{', '.join(kinds)} hit no request; API faults apply to your controllers and to HTTP clients"))
-        return found
+        """Return warnings for the end of a run: about faults that have not begun, and API faults that hit no request."""
+        warnings = []
+        late_kinds = sorted({fault.kind.name for fault in self._scheduled.values()})
+        if late_kinds:
+            warnings.append(Problem("faults", f"the run ended before {len(self._scheduled)} of them began: {', '.join(late_kinds)}"))
+        api_kinds = [kind for kind in self.counts() if kind in API_KINDS]
+        if api_kinds and not self.target.api.log:
+            names = ", ".join(api_kinds)
+            warnings.append(Problem("faults", f"{names} hit no request; API faults apply to your controllers and to HTTP clients"))
+        return warnings
 
-    def _note(self, fault: Fault, what: str, number: int) -> None:
+    def _log_event(self, fault: Fault, what: str, number: int) -> None:
         kernel = self.target.kernel
         self.log.append(Entry(kernel.now_ns, fault.name, fault.kind.name, what, number))
         kernel.trace.record("fault", what, fault.kind.name, fault.name)

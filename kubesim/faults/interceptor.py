@@ -1,4 +1,8 @@
-"""Decide which API faults hit a request or a watch event. The HTTP server and the in-process client both act on the result."""
+"""Decides which injected API faults (``kubesim.faults.api``) hit a request or a watch event.
+
+The HTTP server and the in-process client of user controllers both call ``Faults.hit`` before a request and act on the result: they return
+an error, delay the request, serve a stale read or break the connection.
+"""
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
@@ -12,14 +16,15 @@ from kubesim.faults.api import Fault
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 
-HITS_MAX = 10_000
+HITS_MAX = 10_000  # the length of the log
 FAULTS_MAX = 1_000
 CATCH_UP_NS = 2 * SECOND  # for how long a lagging apiserver stays behind after a controller has restarted on it
-WatchFaults = Callable[[Mapping[str, Any]], Fault | None]  # from the metadata of an event's object to the fault that hits it
+# Takes the metadata of a watch event's object, and returns the fault that hits the event, if any.
+WatchFaults = Callable[[Mapping[str, Any]], Fault | None]
 
 
 class Attempt(NamedTuple):
-    """A request as faults see it. ``version`` is its resourceVersion parameter."""
+    """The attributes of a request that faults can match. ``version`` is its resourceVersion parameter."""
 
     verb: str
     resource: str
@@ -33,30 +38,31 @@ class Attempt(NamedTuple):
 
 @dataclass(slots=True)
 class Hit:
-    """What happens to one request."""
+    """The combined effect of all faults on one request. The defaults mean no effect."""
 
     error: ApiError | None = None
     delay_ns: int = 0
-    read_at: int = 0  # the revision of a stale read
-    breaks_before: bool = False
-    breaks_after: bool = False
-    is_expired: bool = False  # a watch that opens and then reports 410
+    read_at: int = 0  # the revision at which to serve a stale read; 0 for the current one
+    breaks_before: bool = False  # the connection breaks before the request is handled
+    breaks_after: bool = False  # the request is handled, but the connection breaks before the response
+    is_expired: bool = False  # the watch opens and then reports 410 Gone
 
 
 class Effects(Protocol):
-    """What some faults do to the cluster, beyond the request."""
+    """The operations on the cluster that the crash and concurrent-write faults need."""
 
     def restart(self, user: str, down_ns: int) -> None:
         """Kill the controller that runs as ``user``, and start it again after ``down_ns``."""
 
-    def touch(self, attempt: Attempt) -> None:
+    def touch(self, request: Attempt) -> None:
         """Give the object of a request a new resourceVersion."""
 
 
 class Faults:
     """The active API faults of a cluster.
 
-    ``observers`` are called with each request and the kind of fault that hits it, or ""; the verb of a watch event is "event".
+    Each of ``observers`` is called with every request and the kind of the fault that hits it ("" if none does). Watch events are reported
+    to them with the verb "event".
     """
 
     def __init__(self, stream: Callable[[str], Stream], store: Any, now_ns: Callable[[], int]) -> None:
@@ -64,8 +70,8 @@ class Faults:
         self._store = store
         self._now_ns = now_ns
         self._added_count = 0
-        self._lagging: dict[str, tuple[int, int]] = {}  # user -> the revision of its apiserver, and when that catches up
-        self.held_until_ns = 0  # when the last watch that a fault holds back is released
+        self._lagging: dict[str, tuple[int, int]] = {}  # by user: (revision of its lagging apiserver, time when that catches up)
+        self.held_until_ns = 0  # the time until which some watch events are delayed by a fault
         self.effects: Effects | None = None
         self.observers: list[Callable[[Attempt, str], object]] = []
         self.faults: list[Fault] = []
@@ -73,7 +79,7 @@ class Faults:
 
     @property
     def is_armed(self) -> bool:
-        """Whether requests have to pass through ``hit``."""
+        """Whether there is any fault or observer. If not, callers can skip ``hit``."""
         return bool(self.faults or self.observers)
 
     def add(self, faults: Iterable[Fault]) -> list[Fault]:
@@ -89,18 +95,18 @@ class Faults:
         return added
 
     def check_room(self, count: int) -> None:
-        """Raise ValueError unless so many more faults can be added."""
+        """Raise ValueError if ``count`` more faults would exceed ``FAULTS_MAX``."""
         if len(self.faults) + count > FAULTS_MAX:
             raise ValueError(f"faults are {len(self.faults) + count}; expected at most {FAULTS_MAX}")
 
     def remove(self, number: int = 0) -> int:
-        """Remove one fault, or all; return how many were removed."""
+        """Remove the fault with this id, or all faults if ``number`` is 0. Return how many were removed."""
         count = len(self.faults)
         self.faults = [fault for fault in self.faults if number and fault.id != number]
         return count - len(self.faults)
 
     def restart(self, user: str, down_ns: int, lag: int | None) -> None:
-        """Restart a controller; with a ``lag``, on an apiserver that is so many revisions behind the present one."""
+        """Restart the controller that runs as ``user``. With ``lag``, it then reads from an apiserver that many revisions behind."""
         self._lagging.pop(user, None)
         if lag is not None:
             self._lagging[user] = self._store.revision - lag, self._now_ns() + down_ns + CATCH_UP_NS
@@ -109,36 +115,40 @@ class Faults:
             self.effects.restart(user, down_ns)
 
     def lag_of(self, user: str) -> tuple[int, int]:
-        """The revision at which the user's apiserver stands and the time until it catches up; zeros if it is current."""
+        """Return (revision, nanoseconds until it catches up) for the user's lagging apiserver, or (0, 0) if that is up to date."""
         revision, until_ns = self._lagging.get(user, (0, 0))
-        return (self._kept(revision), until_ns - self._now_ns()) if until_ns > self._now_ns() else (0, 0)
+        if until_ns > self._now_ns():
+            return self._clamp_to_history(revision), until_ns - self._now_ns()
+        return 0, 0
 
     def past(self, fault: Fault) -> int:
-        """The revision that a stale read shows."""
-        return self._kept(self._store.revision - fault.lag if fault.lag else fault.revision)
+        """Return the revision at which a read is served when this stale-read fault hits it."""
+        return self._clamp_to_history(self._store.revision - fault.lag if fault.lag else fault.revision)
 
-    def _kept(self, revision: int) -> int:
+    def _clamp_to_history(self, revision: int) -> int:
+        """Return the revision, or the oldest readable one if it has been compacted."""
         return int(max(revision, self._store.compact_revision, 1))
 
-    def hit(self, attempt: Attempt) -> Hit:
-        """Decide what happens to a request."""
+    def hit(self, request: Attempt) -> Hit:
+        """Apply the active faults to a request, and return their combined effect."""
         hit, kind = Hit(), ""
-        if attempt.version == "0":  # any other read is consistent, on every apiserver
-            hit.read_at = self.lag_of(attempt.user)[0]
+        if request.version == "0":  # only resourceVersion=0 allows a lagging apiserver to serve stale data
+            hit.read_at = self.lag_of(request.user)[0]
         for fault in self.faults:
-            applies = fault.kind not in api.ON_EVENTS or (fault.kind == api.GONE and attempt.version not in ("", "0"))
-            if applies and self._strikes(fault, attempt):
+            # Faults of watch events do not hit requests, except that 410 Gone can hit a watch that resumes from a resourceVersion.
+            applies = fault.kind not in api.ON_EVENTS or (fault.kind == api.GONE and request.version not in ("", "0"))
+            if applies and self._is_hit_by(fault, request):
                 kind = fault.kind
-                self._apply(fault, hit, attempt)
+                self._apply(fault, hit, request)
                 if hit.error is not None or hit.breaks_before:
                     break
         for observer in self.observers:
-            observer(attempt, kind)
+            observer(request, kind)
         return hit
 
-    def _apply(self, fault: Fault, hit: Hit, attempt: Attempt) -> None:
+    def _apply(self, fault: Fault, hit: Hit, request: Attempt) -> None:
         kind = fault.kind
-        hit.error = _refusal(fault, attempt)
+        hit.error = _error_response(fault, request)
         hit.is_expired |= kind == api.GONE
         hit.breaks_before |= kind in (api.LOST_REQUEST, api.CRASH_BEFORE)
         hit.breaks_after |= kind in (api.LOST_ANSWER, api.CRASH_AFTER)
@@ -147,40 +157,43 @@ class Faults:
         elif kind == api.STALE:
             hit.read_at = self.past(fault)
         elif kind == api.CONCURRENT and self.effects is not None:
-            self.effects.touch(attempt)
+            self.effects.touch(request)
         elif kind in (api.CRASH_BEFORE, api.CRASH_AFTER):
-            unwritten = kind == api.CRASH_AFTER  # the lag counts the write, which is still to come
-            self.restart(attempt.user, fault.delay_ns, fault.lag - unwritten if fault.lag else None)
+            pending_writes = 1 if kind == api.CRASH_AFTER else 0  # the lag includes this request's write, which has not happened yet
+            lag = fault.lag - pending_writes if fault.lag else None
+            self.restart(request.user, fault.delay_ns, lag)
 
     def on_watch(self, watch: Attempt) -> WatchFaults:
-        """The function that decides about each event of a watch, also for faults that are added later."""
+        """Return the function to call for each event of this watch. It also applies faults that are added later."""
         return partial(self._on_event, watch)
 
     def _on_event(self, watch: Attempt, metadata: Mapping[str, Any]) -> Fault | None:
         if not self.is_armed:
             return None
-        if lag_ns := self.lag_of(watch.user)[1]:
+        _, lag_ns = self.lag_of(watch.user)
+        if lag_ns:
             return Fault(api.DELAY_EVENT, delay_ns=lag_ns)
         event = watch._replace(namespace=metadata.get("namespace", ""), name=metadata.get("name", ""))
-        found = next((fault for fault in self.faults if fault.kind in api.ON_EVENTS and self._strikes(fault, event)), None)
+        found = next((fault for fault in self.faults if fault.kind in api.ON_EVENTS and self._is_hit_by(fault, event)), None)
         if found is not None and found.kind in (api.DELAY_EVENT, api.COALESCE):
             self.held_until_ns = max(self.held_until_ns, self._now_ns() + found.delay_ns)
         for observer in self.observers:
             observer(event._replace(verb="event"), found.kind if found else "")
         return found
 
-    def _strikes(self, fault: Fault, attempt: Attempt) -> bool:
-        verb, resource, namespace, name, user = attempt[:5]
-        if not (fault.matches(verb, resource, user, attempt.agent) and fault.concerns(namespace, name) and fault.strikes()):
+    def _is_hit_by(self, fault: Fault, request: Attempt) -> bool:
+        verb, resource, namespace, name, user = request[:5]
+        is_match = fault.matches(verb, resource, user, request.agent) and fault.matches_object(namespace, name)
+        if not (is_match and fault.decide_hit()):
             return False
         self.log.append((self._now_ns(), fault.kind, verb, resource, namespace, name))
         return True
 
 
-def _refusal(fault: Fault, attempt: Attempt) -> ApiError | None:
+def _error_response(fault: Fault, request: Attempt) -> ApiError | None:
     if fault.kind == api.CONFLICT:
         why = "the object has been modified; please apply your changes to the latest version and try again"
-        return conflict(attempt.resource, attempt.name, why)
+        return conflict(request.resource, request.name, why)
     if fault.kind == api.TOO_MANY:
         details = {"retryAfterSeconds": fault.retry_after_seconds} if fault.retry_after_seconds else {}
         return ApiError(429, "TooManyRequests", "Too many requests, please try again later.", details)
@@ -192,5 +205,5 @@ def _refusal(fault: Fault, attempt: Attempt) -> ApiError | None:
 
 
 def too_old() -> ApiError:
-    """410 as a watch gets it."""
+    """Return the 410 Gone error that ends a watch whose resourceVersion has expired."""
     return gone("The resourceVersion for the provided watch is too old.")

@@ -7,23 +7,23 @@ from kubesim.etcd.cluster import EtcdCluster
 
 
 class MemberFaults:
-    """The active disk and clock faults of the member at a place in the network."""
+    """The active disk and clock faults of the etcd member at one network address."""
 
-    def __init__(self, etcd: EtcdCluster, place: str) -> None:
+    def __init__(self, etcd: EtcdCluster, address: str) -> None:
         self._etcd = etcd
-        self._place = place
+        self._address = address
         self._fsyncs_ns: list[int] = []
         self._rates_ppm: list[int] = []
 
     def slow_disk(self, latency_ns: int) -> Callable[[], None]:
-        """Make each fsync take this long. Of several, the slowest counts."""
-        return self._hold(self._fsyncs_ns, latency_ns)
+        """Make each fsync take ``latency_ns``. If several such faults are active, the highest latency applies."""
+        return self._add_fault(self._fsyncs_ns, latency_ns)
 
     def drift_clock(self, rate_ppm: int) -> Callable[[], None]:
-        """Make the clock gain this many microseconds a second. Several add up, to half or one and a half times the true speed."""
-        return self._hold(self._rates_ppm, rate_ppm)
+        """Make the clock gain ``rate_ppm`` microseconds per second. Active faults add up, to at most ±50% of the true speed."""
+        return self._add_fault(self._rates_ppm, rate_ppm)
 
-    def _hold(self, active: list[int], value: int) -> Callable[[], None]:
+    def _add_fault(self, active: list[int], value: int) -> Callable[[], None]:
         def undo() -> None:
             active.remove(value)
             self._apply()
@@ -34,5 +34,5 @@ class MemberFaults:
 
     def _apply(self) -> None:
         etcd = self._etcd
-        etcd.slow_disk(self._place, max(self._fsyncs_ns, default=etcd.disk_profile.fsync_ns))
-        etcd.skew(self._place, max(-RATE_PPM_MAX, min(sum(self._rates_ppm), RATE_PPM_MAX)))
+        etcd.slow_disk(self._address, max(self._fsyncs_ns, default=etcd.disk_profile.fsync_ns))
+        etcd.skew(self._address, max(-RATE_PPM_MAX, min(sum(self._rates_ppm), RATE_PPM_MAX)))

@@ -1,4 +1,7 @@
-"""Which nodes a fault hits: named ones, or those of a zone or a label selector, including nodes that join while it lasts."""
+"""Selects the nodes that a fault applies to: by name, or by zone and label selector.
+
+A zone or selector also covers the nodes that join while the fault lasts. A ``NodeAgent`` is the simulated kubelet of one node.
+"""
 
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -10,7 +13,7 @@ from kubesim.faults.contract import End, Parameter, Parameters, Target, nodes, s
 from kubesim.kubelet.node_agent import NodeAgent
 
 
-def _zone(value: Any, target: Target) -> str:
+def _read_zone(value: Any, target: Target) -> str:
     provider = target.provider()
     known = {zone_of(agent.node) for agent in target.kubelets.nodes.values()}
     known |= {zone for _, zone, _ in provider.places()} if provider else set()
@@ -20,11 +23,12 @@ def _zone(value: Any, target: Target) -> str:
     return str(value)
 
 
-NODE_SET = (Parameter("node", nodes), Parameter("nodes", nodes), Parameter("zone", _zone), Parameter("selector", selector))
+# The parameters with which a fault selects its nodes.
+NODE_SET = (Parameter("node", nodes), Parameter("nodes", nodes), Parameter("zone", _read_zone), Parameter("selector", selector))
 
 
 def check_node_set(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
-    """Yield what is wrong with a fault's choice of nodes."""
+    """Yield (parameter name, message) if a fault selects no nodes, or selects them in conflicting ways."""
     given = [each.name for each in NODE_SET if parameters[each.name] is not None]
     if not given:
         yield "node", "missing; expected node, zone or selector"
@@ -37,31 +41,34 @@ def named_nodes(parameters: Parameters) -> list[str]:
     return list(dict.fromkeys(parameters["node"] or parameters["nodes"] or ()))
 
 
-def hold_nodes(kind: str, target: Target, parameters: Parameters, hold: Callable[[NodeAgent], End]) -> End:
-    """Call ``hold`` for each node of a fault, and return what ends all these holds. Warns of nodes that are missing."""
-    kubelets, names = target.kubelets, named_nodes(parameters)
-    ends = [hold(agent) for agent in present(kind, target, names)]
+def apply_to_nodes(kind: str, target: Target, parameters: Parameters, apply: Callable[[NodeAgent], End]) -> End:
+    """Call ``apply`` for each node that a fault selects, and return a function that undoes all these calls.
 
-    def hold_if_selected(agent: NodeAgent) -> None:
+    Warns if a named node is gone, or if the zone or selector matches no node.
+    """
+    kubelets, names = target.kubelets, named_nodes(parameters)
+    undos = [apply(agent) for agent in existing_agents(kind, target, names)]
+
+    def apply_if_selected(agent: NodeAgent) -> None:
         if _is_selected(agent, parameters):
-            ends.append(hold(agent))
+            undos.append(apply(agent))
 
     def end() -> None:
         if not names:
-            kubelets.on_added.remove(hold_if_selected)
-        for each in ends:
+            kubelets.on_added.remove(apply_if_selected)
+        for each in undos:
             each()
 
     if not names:
         for agent in list(kubelets.nodes.values()):
-            hold_if_selected(agent)
-        kubelets.on_added.append(hold_if_selected)
-        if not ends:
+            apply_if_selected(agent)
+        kubelets.on_added.append(apply_if_selected)
+        if not undos:
             target.warn(Problem(kind, "when it began, its zone or selector matched no node"))
     return end
 
 
-def present(kind: str, target: Target, names: list[str]) -> list[NodeAgent]:
+def existing_agents(kind: str, target: Target, names: list[str]) -> list[NodeAgent]:
     """The agents of these nodes, with a warning for each that has been removed."""
     agents = target.kubelets.nodes
     for name in names:

@@ -1,6 +1,7 @@
-"""What faults hold on nodes. Each method returns what ends its hold.
+"""Applies faults to worker nodes: power loss, disconnection, a stopped Lease, and full or slow disks and memory.
 
-A hold belongs to a node's agent, not to its name, so it does not reach a later node of the same name.
+Each method that starts a fault returns a function that ends it. If several faults cause the same effect, it lasts until all have ended.
+Effects are keyed by the ``NodeAgent`` (the node's simulated kubelet), so they do not carry over to a new node of the same name.
 """
 
 from collections.abc import Callable
@@ -10,19 +11,25 @@ from kubesim.faults.holds import End, Holds, end_all
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.kubelet.node_agent import NodeAgent
 
+# The first item of an effect's key.
 OFF, DISCONNECTED, ISOLATED, LEASE, SLOW = "off", "disconnected", "isolated", "lease", "slow"
-GRACEFUL, ABRUPT = 1, 2  # levels of OFF: a power cut ends a shutdown that is in progress
+GRACEFUL, ABRUPT = 1, 2  # the levels of OFF; the higher wins, so a power cut interrupts a graceful shutdown
 
 
 class NodeStates:
-    """A node that gets power while it is disconnected boots when it is connected again: a kubelet needs the apiserver to start Pods."""
+    """Tracks the active faults of each node.
+
+    A node whose power returns while it is disconnected boots only when it is reconnected, because its kubelet needs the apiserver to start
+    Pods.
+    """
 
     def __init__(self, kubelets: Kubelets, holds: Holds) -> None:
         self._kubelets = kubelets
         self._holds = holds
-        self._to_boot: set[NodeAgent] = set()  # switched off by a fault; a node that was down before stays down
+        self._to_boot: set[NodeAgent] = set()  # the nodes that a fault has switched off; a node that was already down stays down
 
     def _if_present(self, agent: NodeAgent, function: Callable[..., object], *arguments: object) -> None:
+        """Call ``function`` unless the node has been removed or replaced."""
         if self._kubelets.nodes.get(agent.name) is agent:
             function(*arguments)
 
@@ -32,7 +39,10 @@ class NodeStates:
         def switch_off(level: int) -> None:
             if agent.alive:
                 self._to_boot.add(agent)
-                (agent.fail if level == ABRUPT else agent.shut_down)()
+                if level == ABRUPT:
+                    agent.fail()
+                else:
+                    agent.shut_down()
 
         return self._holds.hold_level((OFF, agent), level, switch_off, partial(self._recover, agent))
 
@@ -44,13 +54,18 @@ class NodeStates:
         """Disconnect a node from the apiserver, and its Pods from their clients."""
 
         def set_isolated(is_isolated: bool) -> None:
-            (self._kubelets.isolated.add if is_isolated else self._kubelets.isolated.discard)(agent.name)
+            if is_isolated:
+                self._kubelets.isolated.add(agent.name)
+            else:
+                self._kubelets.isolated.discard(agent.name)
             self._kubelets.reachability_changed(agent.name)
 
-        rejoin = self._holds.hold((ISOLATED, agent), partial(set_isolated, True), partial(self._if_present, agent, set_isolated, False))
+        undo = partial(self._if_present, agent, set_isolated, False)
+        rejoin = self._holds.hold((ISOLATED, agent), partial(set_isolated, True), undo)
         return end_all([self.disconnect(agent), rejoin])
 
     def _recover(self, agent: NodeAgent) -> None:
+        """Boot and reconnect a node, unless another fault still keeps it off or disconnected."""
         if self._kubelets.nodes.get(agent.name) is not agent:
             self._to_boot.discard(agent)
         elif (OFF, agent) not in self._holds and (DISCONNECTED, agent) not in self._holds:
@@ -65,7 +80,7 @@ class NodeStates:
         return self._holds.hold((LEASE, agent), agent.stop_lease, partial(self._if_present, agent, agent.resume_lease))
 
     def fill(self, agent: NodeAgent, resource: str, percent: int) -> End:
-        """Take a share of a node's memory or disk. Of several, the largest counts."""
+        """Use up a percentage of a node's memory or disk. If several such faults are active, the largest applies."""
         monitor = agent.watch()
 
         def reserve(percent: int) -> None:
@@ -74,16 +89,16 @@ class NodeStates:
         return self._holds.hold_level((resource, agent), percent, reserve, partial(reserve, 0))
 
     def slow_disk(self, agent: NodeAgent, factor: int) -> End:
-        """Slow down a node's disk. Of several factors, the largest counts."""
+        """Slow down a node's disk by a factor. If several such faults are active, the largest applies."""
         return self._holds.hold_level((SLOW, agent), factor, agent.slow_down, partial(agent.slow_down, 1))
 
     def boot(self, agent: NodeAgent) -> None:
-        """Power on a node, whatever has switched it off."""
+        """Power on a node, even if faults that switched it off are still active."""
         if not agent.alive:
             self._to_boot.add(agent)
         self._holds.release((OFF, agent))
         self._recover(agent)
 
     def is_off(self, agent: NodeAgent) -> bool:
-        """Whether a fault holds a node's power off."""
+        """Whether an active fault keeps the node powered off."""
         return (OFF, agent) in self._holds

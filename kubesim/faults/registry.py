@@ -10,11 +10,11 @@ from kubesim.faults.contract import Kind
 
 @cache
 def all_kinds() -> dict[str, Kind]:
-    """The kinds, sorted by name. Raises ValueError for a name that two have."""
-    found: dict[str, Kind] = {}
+    """Return the kinds by name, in sorted order. Raises ValueError if two kinds have the same name."""
+    by_name: dict[str, Kind] = {}
     for module in sorted(each.name for each in iter_modules(kinds.__path__)):
         for kind in import_module(f"{kinds.__name__}.{module}").FAULTS:
-            if kind.name in found:
+            if kind.name in by_name:
                 raise ValueError(f"two kinds of faults are called {kind.name!r}")
-            found[kind.name] = kind
-    return dict(sorted(found.items()))
+            by_name[kind.name] = kind
+    return dict(sorted(by_name.items()))

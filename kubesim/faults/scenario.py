@@ -1,4 +1,4 @@
-"""The reader of faults: from a file, an HTTP body or Python, checked before anything happens.
+"""Parses fault scenarios from a file, an HTTP body or Python arguments, and validates them before any fault is injected.
 
     apiVersion: kubesim.dev/v1alpha1
     kind: FaultScenario
@@ -7,7 +7,8 @@
     - {fault: fail-node, node: node-1, at: 30s, duration: 2m}
     - {kind: conflict, resource: configmaps, times: 2}
 
-``kind`` is a synonym of ``fault``. A document may also be one fault, a list, or ``{random: {rate: 0.1}}``. A bare number is seconds.
+``kind`` is a synonym of ``fault``. A document may also be a single fault, a list of faults, or ``{random: {rate: 0.1}}``. A time
+without a unit is in seconds.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +21,7 @@ from kubesim.api.checker import Checker, Record, choices, join, whole
 from kubesim.api.files import parse_documents, read_text
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.faults import api
-from kubesim.faults.contract import SEED_MAX, Fault, Kind, Target, span, text
+from kubesim.faults.contract import SEED_MAX, Fault, Kind, Target, duration, text
 from kubesim.faults.registry import all_kinds
 from kubesim.kernel.durations import is_bare_integer, unit_advice, warn_of_unit
 from kubesim.kernel.time import MILLISECOND, format_duration, read_duration
@@ -29,9 +30,9 @@ API_VERSION, KIND = "kubesim.dev/v1alpha1", "FaultScenario"
 FAULTS_MAX = 100_000
 SEED = whole(0, SEED_MAX)
 SCENARIO = Record({"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "seed": SEED, "faults": object}, ("faults",))
-Kinds = Mapping[str, Kind] | None  # the allowed ones; None for all
-Warn = Callable[[Problem], object] | None  # None for the target's
-NANOSECOND_ARGUMENTS = ("at", "duration", "delay")  # of Cluster.inject, when they are integers
+Kinds = Mapping[str, Kind] | None  # the allowed kinds of faults by name; None allows all
+Warn = Callable[[Problem], object] | None  # receives the warnings; None sends them to the target cluster
+NANOSECOND_ARGUMENTS = ("at", "duration", "delay")  # Cluster.inject reads an integer for these as nanoseconds
 
 
 class ScenarioError(ManifestError):
@@ -46,12 +47,14 @@ class _Reader(Checker):
 
     def __init__(self, target: Target, source: str = "", kinds: Kinds = None, warn: Warn = None) -> None:
         super().__init__(source)
-        self._target, self._kinds, self.warn = target, kinds or all_kinds(), warn or target.warn
+        self._target = target
+        self._kinds = kinds or all_kinds()
+        self.warn = warn or target.warn
         self._faults: list[Fault] = []
         self._warnings: list[Problem] = []
 
     def result(self) -> list[Fault]:
-        """The faults. Raises ScenarioError."""
+        """Emit the warnings and return the faults. Raises ScenarioError if there was any problem."""
         if self.problems:
             raise ScenarioError(self.problems)
         for warning in self._warnings:
@@ -59,7 +62,7 @@ class _Reader(Checker):
         return self._faults
 
     def read(self, at: str, value: Any, seed: int = 0) -> None:
-        """Read a fault, a list, a scenario or ``random``."""
+        """Read a fault, a list of faults, a scenario or a ``random`` entry. ``at`` is its field path, for error messages."""
         if isinstance(value, list | tuple):
             if len(self._faults) + len(value) > FAULTS_MAX:
                 self.complain(at, f"expected at most {FAULTS_MAX} faults")
@@ -75,52 +78,58 @@ class _Reader(Checker):
                 self.read(join(at, "faults"), scenario["faults"], scenario.get("seed", 0))
         elif "random" in value:
             if found := self.record(at, value, Record({"random": dict}, ("random",))):
-                self._random(join(at, "random"), found["random"])
+                self._read_random(join(at, "random"), found["random"])
         else:
-            self.entry(at, value, seed + len(self._faults))
+            self.read_fault(at, value, seed + len(self._faults))
 
-    def _random(self, at: str, options: Mapping[str, Any]) -> None:
-        """One fault of each kind, all with the same fields."""
+    def _read_random(self, at: str, options: Mapping[str, Any]) -> None:
+        """Expand a ``random`` entry into one API fault of each kind, all with the same options."""
         rest = {"lag": api.RANDOM_LAG, **options}
         rate = self.value(join(at, "rate"), rest.pop("rate", 0.1), api.PROBABILITY)
         for kind in self.value(join(at, "kinds"), rest.pop("kinds", api.RANDOM_KINDS), list) or ():
             if not self.problems:
-                self.entry(at, {**rest, "kind": kind, "probability": rate}, 0)
+                self.read_fault(at, {**rest, "kind": kind, "probability": rate}, 0)
 
-    def entry(self, at: str, value: Mapping[str, Any], seed: int) -> None:
+    def read_fault(self, at: str, value: Mapping[str, Any], seed: int) -> None:
         """Read one fault."""
         key = "kind" if "kind" in value and "fault" not in value else "fault"
         kind = self._kinds.get(str(value.get(key)))
         if kind is None:
             self.invalid(join(at, key), value.get(key), f"there is no such fault; expected {choices(value.get(key), list(self._kinds))}")
             return
+        # The short form of an API fault, ``{kind: ...}`` without times. For this form, a failed ``kind.check`` is only a warning.
         is_rule = key == "kind" and kind.name in api.KINDS and value.keys().isdisjoint(("at", "duration"))
-        entry = self.record(at, self._with_released_delay(at, value) if is_rule else value, self._shape(key, kind))
-        for field in ("at", "duration") if self.document else ():
-            if value.get(field, 0) is None:  # it would start at once, or never end
-                self.invalid(join(at, field), None, 'expected a duration such as "30s"')
+        entry = self.record(at, self._with_legacy_delay(at, value) if is_rule else value, self._schema(key, kind))
+        if self.document:  # in a file, an empty value is a mistake: the fault would begin at once, or never end
+            for field in ("at", "duration"):
+                if value.get(field, 0) is None:
+                    self.invalid(join(at, field), None, 'expected a duration such as "30s"')
         if entry is None:
             return
         parameters = {each.name: entry.get(each.name, each.default) for each in kind.parameters}
         for field, message in kind.check(self._target, parameters):
-            (self._warnings if is_rule else self.problems).append(self.problem(join(at, field), message))
+            findings = self._warnings if is_rule else self.problems
+            findings.append(self.problem(join(at, field), message))
         name = entry["name"] if isinstance(entry.get("name"), str) else kind.name
         self._faults.append(Fault(kind, parameters, entry.get("at", 0), entry.get("duration"), entry.get("seed", seed), name, is_rule))
 
-    def _shape(self, key: str, kind: Kind) -> Record:
+    def _schema(self, key: str, kind: Kind) -> Record:
         common = {key: str, "name": partial(text, target=self._target), "at": read_duration, "duration": read_duration, "seed": SEED}
-        own = {each.name: lambda value, read=each.read: read(value, self._target) for each in kind.parameters}
+        specific = {each.name: lambda value, read=each.read: read(value, self._target) for each in kind.parameters}
         required = [each.name for each in kind.parameters if each.required]
-        return Record(common | own, (*required, *(["duration"] if kind.lasting else [])))
+        return Record(common | specific, (*required, *(["duration"] if kind.needs_duration else [])))
 
-    def _with_released_delay(self, at: str, value: Mapping[str, Any]) -> Mapping[str, Any]:
-        """In this spelling an integer ``delay`` used to be nanoseconds. One that would be over 11 days in seconds still is."""
+    def _with_legacy_delay(self, at: str, value: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Read a large integer ``delay`` as nanoseconds, with a warning, because earlier releases did so for the ``{kind: ...}`` form.
+
+        This applies from 1,000,000 on, which as seconds would be more than 11 days.
+        """
         delay = value.get("delay")
         if type(delay) is not int or delay < MILLISECOND:
             return value
-        meant = format_duration(delay)
-        self._warnings.append(self.problem(join(at, "delay"), f'{delay} is read as nanoseconds; write "{meant}"'))
-        return {**value, "delay": meant}
+        delay_text = format_duration(delay)
+        self._warnings.append(self.problem(join(at, "delay"), f'{delay} is read as nanoseconds; write "{delay_text}"'))
+        return {**value, "delay": delay_text}
 
 
 def read_scenario(path: str | Path, target: Target, kinds: Kinds = None, warn: Warn = None) -> list[Fault]:
@@ -160,14 +169,14 @@ def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fa
     """A fault from Python arguments, as ``make_fault(target, "fail-node", node="node-1", at="30s")``. Raises ScenarioError."""
     in_ns = {name: int(fields[name]) for name in NANOSECOND_ARGUMENTS if _is_integer(fields.get(name))}
     reader = _Reader(target)
-    reader.entry("", {"fault": kind, **fields, **{name: format_duration(value) for name, value in in_ns.items()}}, seed)
+    reader.read_fault("", {"fault": kind, **fields, **{name: format_duration(value) for name, value in in_ns.items()}}, seed)
     [fault] = reader.result()
     for name, value in in_ns.items():
         if is_bare_integer(fields[name]):
             warn_of_unit(name, value)
             if value < MILLISECOND:
                 target.warn(Problem(name, unit_advice(value)))
-    for name in (each.name for each in fault.kind.parameters if each.read is span and each.name not in in_ns):
+    for name in (each.name for each in fault.kind.parameters if each.read is duration and each.name not in in_ns):
         if _is_integer(fields.get(name)) and fields[name] >= MILLISECOND:
             target.warn(Problem(name, f'{fields[name]} means seconds here; write "{format_duration(fields[name])}" for nanoseconds'))
     return fault

@@ -14,7 +14,7 @@ from kubesim.api.selectors import Selector, node_requirement
 from kubesim.kubelet.facts import TemplateFacts
 from kubesim.types import Object
 
-Refusal = tuple[str, str]  # (reason, message) of the failed Pod
+Rejection = tuple[str, str]  # (reason, message) for the status of a rejected Pod
 ANY_ADDRESS = "0.0.0.0"
 
 
@@ -28,8 +28,8 @@ class NodeResources:
 
     def __init__(self, node: Object) -> None:
         self.pods_used = self.cpu_used = self.memory_used = self.ephemeral_used = 0
-        self.scalars_used: dict[str, int] = {}
-        self.ports: dict[tuple[str, str, int], int] = {}
+        self.scalars_used: dict[str, int] = {}  # extended resources and huge pages, by name
+        self.ports: dict[tuple[str, str, int], int] = {}  # the number of users of each host port: (address, protocol, port)
         self.name: str = node["metadata"]["name"]
         self.status: Object | None = None  # the Node status from which the amounts were parsed
         self.update(node)
@@ -49,8 +49,8 @@ class NodeResources:
         self.ephemeral = self.allocatable.get("ephemeral-storage", 0)
         self.pods = self.allocatable.get("pods", 0)
 
-    def take(self, facts: TemplateFacts) -> None:
-        """Count an admitted Pod. O(1) plus its host ports and extended resources."""
+    def allocate(self, facts: TemplateFacts) -> None:
+        """Add an admitted Pod's requests and host ports to the node's usage. O(host ports + extended resources)."""
         self.pods_used += 1
         self.cpu_used += facts.cpu
         self.memory_used += facts.memory
@@ -60,8 +60,8 @@ class NodeResources:
         for port in facts.host_ports:
             self.ports[port] = self.ports.get(port, 0) + 1
 
-    def give_back(self, facts: TemplateFacts) -> None:
-        """Undo ``take``, once the Pod's containers have stopped."""
+    def release(self, facts: TemplateFacts) -> None:
+        """Undo ``allocate``, once the Pod's containers have stopped."""
         self.pods_used -= 1
         self.cpu_used -= facts.cpu
         self.memory_used -= facts.memory
@@ -74,7 +74,7 @@ class NodeResources:
                 del self.ports[port]
 
 
-def admit(facts: TemplateFacts, spec: Object, node: NodeResources) -> Refusal | None:
+def admit(facts: TemplateFacts, spec: Object, node: NodeResources) -> Rejection | None:
     """Return None if the Pod can run on the node, and otherwise upstream's reason and message. Changes nothing."""
     if (
         node.pods_used >= node.pods
@@ -83,26 +83,27 @@ def admit(facts: TemplateFacts, spec: Object, node: NodeResources) -> Refusal | 
         or (facts.ephemeral and node.ephemeral_used + facts.ephemeral > node.ephemeral)
         or facts.scalars
     ):
-        refusal = room_refusal(facts, node)
-        if refusal is not None:
-            return refusal
+        rejection = check_resources(facts, node)
+        if rejection is not None:
+            return rejection
     if ("nodeSelector" in spec or "affinity" in spec) and not matches_node(spec, node.labels, node.name):
-        return _predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
+        return _predicate_failure("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
     if spec.get("nodeName") != node.name:
-        return _predicate("NodeName", "node(s) didn't match the requested node name")
+        return _predicate_failure("NodeName", "node(s) didn't match the requested node name")
     if facts.host_ports and any(_conflicts(port, node.ports) for port in facts.host_ports):
-        return _predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports")
+        return _predicate_failure("NodePorts", "node(s) didn't have free ports for the requested pod ports")
     if node.no_execute and not all(tolerates(spec, taint) for taint in node.no_execute):
-        return _predicate("TaintToleration", "node(s) had taints that the pod didn't tolerate")
+        return _predicate_failure("TaintToleration", "node(s) had taints that the pod didn't tolerate")
     return None
 
 
-def _predicate(name: str, description: str) -> Refusal:
+def _predicate_failure(name: str, description: str) -> Rejection:
     return name, f"Predicate {name} failed: {description}"
 
 
-def room_refusal(facts: TemplateFacts, node: NodeResources) -> Refusal | None:
-    """The OutOf<resource> rejection for the first resource of which too little is free; None if the Pod fits."""
+def check_resources(facts: TemplateFacts, node: NodeResources) -> Rejection | None:
+    """Return the OutOf<resource> rejection for the first resource of which too little is free, or None if the Pod fits."""
+    # Each row is (resource, requested, used, capacity).
     rows = [("pods", 1, node.pods_used, node.pods), ("cpu", facts.cpu, node.cpu_used, node.cpu)]
     rows.append(("memory", facts.memory, node.memory_used, node.memory))
     rows.append(("ephemeral-storage", facts.ephemeral, node.ephemeral_used, node.ephemeral))
@@ -125,11 +126,11 @@ def matches_node(spec: Object, labels: dict[str, str], name: str) -> bool:
         return True
     return any(
         selector.matches(labels) and all(_matches_field(field, name) for field in fields)
-        for selector, fields in _compiled(required.get("nodeSelectorTerms") or ())
+        for selector, fields in _compiled_terms(required.get("nodeSelectorTerms") or ())
     )
 
 
-def _compile(terms: Any) -> list[tuple[Selector, Any]]:
+def _compile_terms(terms: Any) -> list[tuple[Selector, Any]]:
     return [
         (Selector(tuple(node_requirement(each) for each in term.get("matchExpressions") or ())), term.get("matchFields") or ())
         for term in terms
@@ -137,20 +138,20 @@ def _compile(terms: Any) -> list[tuple[Selector, Any]]:
     ]
 
 
-_compiled: IdentityMemo[list[tuple[Selector, Any]]] = IdentityMemo(_compile)
+_compiled_terms: IdentityMemo[list[tuple[Selector, Any]]] = IdentityMemo(_compile_terms)
 
 
 def _matches_field(field: Object, name: str) -> bool:
     """Evaluate a ``matchFields`` entry. Only ``metadata.name`` with In or NotIn is valid."""
-    inside = field.get("key") == "metadata.name" and name in (field.get("values") or ())
-    return inside if field["operator"] == "In" else not inside
+    is_listed = field.get("key") == "metadata.name" and name in (field.get("values") or ())
+    return is_listed if field["operator"] == "In" else not is_listed
 
 
 def _conflicts(port: tuple[str, str, int], used: dict[tuple[str, str, int], int]) -> bool:
     """Two host ports conflict if their protocol and number are equal, and their addresses are equal or one is 0.0.0.0."""
     address, protocol, number = port
     if address == ANY_ADDRESS:
-        return any(other[1] == protocol and other[2] == number for other in used)
+        return any(used_protocol == protocol and used_number == number for _, used_protocol, used_number in used)
     return port in used or (ANY_ADDRESS, protocol, number) in used
 
 

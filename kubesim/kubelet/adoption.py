@@ -1,7 +1,8 @@
-"""A kubelet that takes over the Pods already on its node, as after restoring a dump: without admission, restart or status write.
+"""A kubelet that takes over the Pods that already run on its node, for example after a dump of a real cluster was restored.
 
-A held Pod stays exactly as it was dumped until something changes it. To keep large dumps cheap, the workers of held Pods are created only
-when something first happens on their node.
+These Pods are adopted without admission, restart or status update. The caller can mark Pods as frozen: a frozen Pod gets no timers, so it
+stays exactly as it was dumped until something changes it. To keep large dumps cheap, the ``PodWorker`` of a frozen Pod is created only when
+something first happens on its node.
 """
 
 from collections.abc import Container, Iterable
@@ -18,38 +19,42 @@ from kubesim.kubelet.static_pods import HASH, MIRROR, StaticPodWorker, is_mirror
 from kubesim.kubelet.worker.running import run_container
 from kubesim.types import Object
 
-# For a held Pod whose remaining run time is unknown: it never finishes, and fails if it is stopped.
+# The annotation for a frozen Pod whose remaining run time is unknown. Its containers never finish, and fail if they are stopped.
 ENDLESS = {"kubesim.dev/run-for": "never"}
 _SOURCES = frozenset(SOURCES)
 
 
 class AdoptingAgent(NodeAgent):
-    """The agent of a node that had Pods before its kubelet started."""
+    """The kubelet of a node that had Pods before the kubelet started."""
 
-    __slots__ = ("_held",)
+    __slots__ = ("_frozen_pods",)
 
-    def adopt(self, pods: Iterable[Object], held: Container[str] = ()) -> None:
-        """Take over the Pods that are bound to the node. Those whose uid is in ``held`` stay as they are until they are changed."""
-        self._held: list[Object] = []
+    def adopt(self, pods: Iterable[Object], frozen_uids: Container[str] = ()) -> None:
+        """Take over the Pods that are bound to the node. Those in ``frozen_uids`` stay as they are until they are changed."""
+        self._frozen_pods: list[Object] = []
         del self.workers  # see __getattr__
         resumed: list[Object] = []
         new: list[Object] = []
         for pod in pods:
-            status, is_held = pod["status"], uid_of(pod) in held
+            status, is_frozen = pod["status"], uid_of(pod) in frozen_uids
             if status.get("phase") in TERMINAL:
-                new += [] if is_held else [pod]
-            elif is_held or "startTime" in status or is_mirror(pod):
-                (self._held if is_held else resumed).append(pod)
+                if not is_frozen:
+                    new.append(pod)
+            elif is_frozen or "startTime" in status or is_mirror(pod):
+                if is_frozen:
+                    self._frozen_pods.append(pod)
+                else:
+                    resumed.append(pod)
                 self._adopt_volumes(pod)
             else:
                 new.append(pod)
-        for worker in [self._adopt(pod, is_held=False) for pod in resumed]:
+        for worker in [self._adopt_pod(pod, is_frozen=False) for pod in resumed]:
             self._resume(worker)
         for pod in new:
             self.observe(uid_of(pod), pod)
 
     def __getattr__(self, name: str) -> Any:
-        """Adopt the images and the held Pods at the first use of ``workers``."""
+        """Create ``workers`` on first access, and adopt the node's images and frozen Pods at that point."""
         if name != "workers":
             raise AttributeError(name)
         self.workers = {}
@@ -57,26 +62,27 @@ class AdoptingAgent(NodeAgent):
             if image.get("names"):
                 name = image["names"][-1].removeprefix("docker.io/").removeprefix("library/")  # as Pods usually write it
                 self.images.preload(name, image.get("sizeBytes", 0))
-        held, self._held = self._held, []
-        for pod in held:
-            self._adopt(pod, is_held=True)
+        frozen_pods, self._frozen_pods = self._frozen_pods, []
+        for pod in frozen_pods:
+            self._adopt_pod(pod, is_frozen=True)
         return self.workers
 
-    def _adopt(self, pod: Object, is_held: bool) -> PodWorker:
-        workers, facts = self.workers, self.kubelets.facts.of(pod["spec"])
+    def _adopt_pod(self, pod: Object, is_frozen: bool) -> PodWorker:
+        workers = self.workers
+        facts = self.kubelets.spec_cache.of(pod["spec"])
         worker: PodWorker
         if is_mirror(pod):
             source = _static_source(pod)
-            worker = StaticPodWorker(self, source, facts, self.adopt_behaviour(source), self.mirrors)
+            worker = StaticPodWorker(self, source, facts, self.resolve_behaviour(source), self.mirrors)
             worker.pod, worker.api_uid = pod, uid_of(pod)
             self.mirrors[worker.api_uid] = self.static[worker.namespace, worker.name] = worker
         else:
-            is_endless = is_held and facts.restart_policy != "Always"
-            worker = PodWorker(self, pod, facts, self.adopt_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod))
+            is_endless = is_frozen and facts.restart_policy != "Always"
+            worker = PodWorker(self, pod, facts, self.resolve_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod))
         workers[worker.uid] = worker
-        recovery.recover(worker.state, pod, self.kernel.now_ns, is_held)
-        worker.taken = self.kubelets.facts.of(held_spec(pod, counts_spec=False))
-        self.resources.take(worker.taken)
+        recovery.recover(worker.state, pod, self.kernel.now_ns, is_frozen)
+        worker.taken = self.kubelets.spec_cache.of(held_spec(pod, counts_spec=False))
+        self.resources.allocate(worker.taken)
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:
             if container.attempt:
@@ -105,13 +111,15 @@ class AdoptingAgent(NodeAgent):
         """Power on. Pods that were terminating when they were adopted end now."""
         was_down = not self.alive
         super().restore()
-        for worker in list(self.workers.values()) if was_down else ():
+        if not was_down:
+            return
+        for worker in list(self.workers.values()):
             if "deletionTimestamp" in worker.pod["metadata"] and not worker.is_static:
                 worker.handle((UPDATE, worker.pod, worker.state.facts))
 
 
 def _static_source(mirror: Object) -> Object:
-    """The static Pod behind a mirror Pod. Its uid is the hash of its manifest."""
+    """Reconstruct the static Pod that a mirror Pod represents. Its uid is the hash of its manifest."""
     metadata = {key: mirror["metadata"][key] for key in ("name", "namespace", "labels", "annotations") if key in mirror["metadata"]}
     uid = metadata["annotations"][MIRROR]
     metadata |= {"uid": uid, "annotations": {**metadata["annotations"], HASH: uid}}

@@ -18,7 +18,7 @@ class Backoff:
 
     def __init__(self) -> None:
         self.delay_ns = 0
-        self.updated_ns = 0
+        self.updated_ns = 0  # the time of the last retry
 
     def due_ns(self, failed_ns: int) -> int:
         """The earliest time of a retry after a failure at ``failed_ns``."""

@@ -1,6 +1,7 @@
-"""Predicts the duration and exit code of the few commands that make them obvious: ``true``, ``false``, ``sleep N`` and ``exit N``.
+"""Predicts the duration and exit code of a container's command, for the simple cases ``true``, ``false``, ``sleep N`` and ``exit N``.
 
-They may stand alone, or in a ``sh -c`` script that joins only these and ``echo`` with ``;``, ``&&``, ``||`` or newlines.
+Simulated containers execute nothing, so this is how ``command: [sleep, "5"]`` gets its run time. The commands may stand alone, or in a ``sh
+-c`` script that joins only these and ``echo`` with ``;``, ``&&``, ``||`` or newlines.
 """
 
 import re
@@ -17,65 +18,75 @@ _SECONDS = re.compile(r"\d+(\.\d+)?[smhd]?", re.ASCII)
 _STATEMENT = re.compile(r"""((?:'[^']*'|"[^"`(\\]*"|[^;&|<>()`#'"\\\n])*)(;|&&|\|\||\n|\Z)""")
 
 
-class Ending(NamedTuple):
+class CommandExit(NamedTuple):
     """A command exits with ``code`` after ``after_ns``."""
 
     after_ns: int
     code: int
 
 
-def ending_of(words: Sequence[str]) -> Ending | None:
-    """How a command line ends; None if that is not obvious.
+def ending_of(words: Sequence[str]) -> CommandExit | None:
+    """Return when and with which code a command line exits, or None if that cannot be predicted.
 
     >>> ending_of(["sh", "-c", "echo start; sleep 2 && exit 3"]), ending_of(["nginx"])
-    (Ending(after_ns=2000000000, code=3), None)
+    (CommandExit(after_ns=2000000000, code=3), None)
     """
     if not words:
         return None
     name = words[0].rpartition("/")[2]
-    if name in SHELLS and re.fullmatch("(-[ceux]+)+", options := "".join(words[1:-1])) and "c" in options:
-        return _script(words[-1], "e" in options) if len(words[-1]) <= SCRIPT_SIZE_MAX else None
+    if name in SHELLS:
+        options = "".join(words[1:-1])
+        if re.fullmatch("(-[ceux]+)+", options) and "c" in options:
+            return _script_exit(words[-1], "e" in options) if len(words[-1]) <= SCRIPT_SIZE_MAX else None
     if name in ("true", "false") and len(words) == 1:
-        return Ending(0, int(name == "false"))
-    return _sleep(words[1]) if name == "sleep" and len(words) == 2 else None
+        return CommandExit(0, int(name == "false"))
+    return _sleep_exit(words[1]) if name == "sleep" and len(words) == 2 else None
 
 
-def _sleep(text: str) -> Ending | None:
+def _sleep_exit(text: str) -> CommandExit | None:
     if text not in ("inf", "infinity") and not _SECONDS.fullmatch(text):
         return None
     try:
-        return Ending(parse_duration(f"{text}s" if text[-1].isdigit() else text), 0)
+        return CommandExit(parse_duration(f"{text}s" if text[-1].isdigit() else text), 0)
     except ValueError:  # infinite, or beyond 292 years
-        return Ending(FOR_EVER_NS, 0)
+        return CommandExit(FOR_EVER_NS, 0)
 
 
-def _script(text: str, stops_on_error: bool) -> Ending | None:
-    total_ns, code, before, is_obvious = 0, 0, ";", False
-    for words, after in _statements(text):
+def _script_exit(text: str, stops_on_error: bool) -> CommandExit | None:
+    """Predict the exit of a shell script. ``stops_on_error`` is the shell's option ``-e``."""
+    total_ns = code = 0
+    previous_operator = ";"
+    has_command = False  # a script of nothing but ``echo`` gets no prediction
+    for words, next_operator in _statements(text):
         if words is None:
             return None
-        if before != ("&&" if code else "||"):
-            if words[0] == "exit":
+        is_skipped = previous_operator == ("&&" if code else "||")
+        if not is_skipped:
+            program = words[0]
+            if program == "exit":
                 status = "".join(words[1:]) or str(code)
-                return Ending(total_ns, int(status) & 255) if status.isdecimal() else None
-            ending = Ending(0, 0) if words[0] == "echo" else ending_of(words[words[0] == "exec" :])
-            if ending is None:
+                return CommandExit(total_ns, int(status) & 255) if status.isdecimal() else None
+            command = words[1:] if program == "exec" else words
+            result = CommandExit(0, 0) if program == "echo" else ending_of(command)
+            if result is None:
                 return None
-            total_ns, code, is_obvious = total_ns + ending.after_ns, ending.code, is_obvious or words[0] != "echo"
-            if words[0] == "exec" or (code and stops_on_error and after not in ("&&", "||")):
+            total_ns += result.after_ns
+            code = result.code
+            has_command = has_command or program != "echo"
+            if program == "exec" or (code and stops_on_error and next_operator not in ("&&", "||")):
                 break
-        before = after
-    return Ending(total_ns, code) if is_obvious else None
+        previous_operator = next_operator
+    return CommandExit(total_ns, code) if has_command else None
 
 
 def _statements(text: str) -> Iterator[tuple[list[str] | None, str]]:
-    """The words of each statement and the operator after it; None for any other syntax."""
-    at = 0
-    while at < len(text):
-        match = _STATEMENT.match(text, at)
+    """Yield the words of each statement and the operator after it. At unsupported syntax, yield ``(None, "")`` and stop."""
+    position = 0
+    while position < len(text):
+        match = _STATEMENT.match(text, position)
         if match is None:
             yield None, ""
             return
         if words := shlex.split(match[1]):
             yield words, match[2]
-        at = match.end()
+        position = match.end()

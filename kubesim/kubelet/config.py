@@ -16,7 +16,10 @@ class VolumePlugin(Protocol):
     """Mounts a type of volume that the kubelet does not handle itself, such as a PersistentVolumeClaim."""
 
     def set_up(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> str:
-        """Return "" if the volume is mounted. Otherwise return what it waits for, and call ``done()`` once when that may have changed."""
+        """Try to mount a volume, and return "" if it is mounted.
+
+        Otherwise return a description of what is missing, and call ``done()`` once when it is worth trying again.
+        """
 
 
 @dataclass(frozen=True)
@@ -27,10 +30,10 @@ class KubeletConfig:
         model: How containers behave; None for ``DefaultModel`` with the cluster's seed.
         serialize_image_pulls: Pull one image at a time on each node.
         report_images: List pulled images in the node's status.
-        node_status_images_max: The limit on that list.
+        node_status_images_max: The maximum number of images in that list.
         node_status_period_ns: The interval of node status updates.
         lease_duration_seconds: The duration of the node's Lease.
-        lease_renew_ns: The interval of its renewals.
+        lease_renew_ns: The interval at which the Lease is renewed.
         node_capacity: The capacity of a node that registers without one. ``Cluster`` takes capacities from ``nodes`` instead.
         volume_plugins: Handlers by volume source, such as ``persistentVolumeClaim``.
         version: The kubelet version that nodes report.
@@ -42,7 +45,7 @@ class KubeletConfig:
         eviction_transition_ns: How long a pressure condition stays after the pressure ends.
         eviction_monitor_ns: The interval of threshold checks.
         shutdown_grace_ns: The total time for a graceful shutdown; 0 powers off immediately.
-        shutdown_critical_grace_ns: The part of it reserved for critical Pods.
+        shutdown_critical_grace_ns: The part of that time that is reserved for critical Pods.
         image_gc_high_percent: The disk usage at which image garbage collection starts.
         image_gc_low_percent: The disk usage at which it stops.
         image_gc_age_ns_min: Younger images are not collected.

@@ -1,4 +1,4 @@
-"""Mistakes in a container's spec that the apiserver accepts and the kubelet refuses (CreateContainerConfigError).
+"""Detects mistakes in a container's spec that the apiserver accepts but the kubelet rejects with CreateContainerConfigError.
 
 Upstream: pkg/kubelet/kuberuntime/security_context_others.go, pkg/kubelet/kubelet_pods.go (makeMounts).
 """
@@ -8,19 +8,22 @@ from collections.abc import Mapping
 
 from kubesim.types import Object
 
-VALUE_SIZE_MAX = 1 << 20  # each variable could otherwise multiply the size of the one before
+VALUE_SIZE_MAX = 1 << 20  # without a limit, variables that refer to earlier ones could grow exponentially
 _REFERENCE = re.compile(r"\$\$|\$\(([A-Za-z_][\w.-]*)\)")
 
 
 def expand(text: str, variables: Mapping[str, str]) -> str:
-    """Replace ``$(NAME)`` by its value and ``$$`` by ``$``. An unknown name stays, and so does a text that would grow too long."""
+    """Replace ``$(NAME)`` by the variable's value and ``$$`` by ``$``.
+
+    A reference to an unknown variable is left as it is. If the values would exceed ``VALUE_SIZE_MAX``, ``text`` is returned unchanged.
+    """
     if sum(len(variables.get(name, "")) for name in _REFERENCE.findall(text)) > VALUE_SIZE_MAX:
         return text
     return _REFERENCE.sub(lambda match: variables.get(match[1], match[0]) if match[1] else "$", text)
 
 
 def config_error(container: Object, pod_spec: Object) -> str:
-    """Why the container cannot be created, or ""."""
+    """Return the error message if the container cannot be created, and otherwise ""."""
     security = {**(pod_spec.get("securityContext") or {}), **(container.get("securityContext") or {})}
     if security.get("runAsNonRoot") and security.get("runAsUser") == 0:
         return f"container's runAsUser breaks non-root policy (container: {container['name']})"

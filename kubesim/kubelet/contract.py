@@ -1,4 +1,7 @@
-"""What the node-level managers (eviction, graceful shutdown) see of a node and its Pods."""
+"""The interfaces through which the eviction manager and the graceful shutdown manager use a node and its Pods.
+
+``NodeAgent`` implements ``Node``, and ``PodWorker`` implements ``Worker``. The protocols avoid an import cycle with these classes.
+"""
 
 from collections.abc import Mapping
 from typing import Protocol
@@ -8,45 +11,45 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.facts import TemplateFacts
 from kubesim.kubelet.interfaces.simulated import SimulatedImages
 from kubesim.kubelet.pod_state import Event, PodState
-from kubesim.kubelet.shared import Shared
+from kubesim.kubelet.shared import SharedState
 from kubesim.types import Object
 
 
 class Worker(Protocol):
-    """A Pod on the node."""
+    """The worker that runs one Pod on the node."""
 
     uid: str
     pod: Object
     state: PodState
     is_static: bool
-    taken: TemplateFacts | None  # the resources allocated to it
+    taken: TemplateFacts | None  # the spec whose requests the node has allocated; None before admission and after termination
 
     def handle(self, event: Event) -> None:
         """Feed an event to the Pod's state machine."""
 
     def evict(self, message: str, grace_ns: int, disruption: str) -> None:
-        """Terminate the Pod as evicted."""
+        """Evict the Pod. ``disruption`` is the message of its DisruptionTarget condition, or "" for none."""
 
     def kill_for_memory(self, index: int) -> None:
         """OOM-kill a container."""
 
 
 class Node(Protocol):
-    """A node; ``node`` is its API object."""
+    """A simulated node with its kubelet."""
 
     name: str
-    node: Object
-    alive: bool
-    connected: bool
+    node: Object  # the Node API object
+    alive: bool  # it is powered on
+    connected: bool  # it can reach the apiserver
     registered_ns: int
     kernel: Kernel
-    kubelets: Shared
+    kubelets: SharedState
     images: SimulatedImages
     recorder: EventRecorder
 
     @property
     def workers(self) -> Mapping[str, Worker]:
-        """The Pods by uid."""
+        """The worker of each Pod, by the Pod's uid."""
 
     def event(self, type_: str, reason: str, message: str) -> None:
         """Record an Event about the node."""
@@ -55,7 +58,7 @@ class Node(Protocol):
         """Update node conditions, by type."""
 
     def images_changed(self, done_ns: int) -> None:
-        """Report the images at the next status update."""
+        """Schedule a node status update with the list of images, at the first regular update time after ``done_ns``."""
 
     def fail(self) -> None:
         """Power off."""

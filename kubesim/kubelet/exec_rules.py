@@ -1,4 +1,7 @@
-"""What commands return when a client execs them in a container, as set by ``Cluster.on_exec``."""
+"""Scripted results for commands that a client runs in a simulated container, as with ``kubectl exec``.
+
+Users add rules with ``Cluster.on_exec``. For each command, the newest matching rule that returns a result applies.
+"""
 
 import shlex
 import traceback
@@ -41,10 +44,10 @@ Respond = Callable[[ExecCall], ExecResult | str | bytes | None]
 
 @dataclass(slots=True)
 class ExecRule:
-    """The result of the commands that begin with ``prefix``, in the containers that match three shell patterns.
+    """Responds to the commands that begin with ``prefix``. ``namespace``, ``pod`` and ``container`` are glob patterns to match.
 
     Attributes:
-        calls: The commands that it has answered, oldest first.
+        calls: The commands to which this rule has responded, oldest first.
     """
 
     prefix: list[str]
@@ -56,13 +59,13 @@ class ExecRule:
     calls: list[ExecCall] = field(default_factory=list)
 
     def matches(self, call: ExecCall) -> bool:
-        """Whether it applies. A program that the rule names without a directory matches in any directory."""
+        """Whether the rule applies to a call. If the rule names a program without a directory, it matches in any directory."""
         words = call.command[: len(self.prefix)]
         if words and "/" not in self.prefix[0]:
             words[0] = words[0].rpartition("/")[2]
         metadata = call.pod["metadata"]
-        places = ((metadata["namespace"], self.namespace), (metadata["name"], self.pod), (call.container, self.container))
-        return words == self.prefix and all(fnmatchcase(name, pattern) for name, pattern in places)
+        filters = ((metadata["namespace"], self.namespace), (metadata["name"], self.pod), (call.container, self.container))
+        return words == self.prefix and all(fnmatchcase(name, pattern) for name, pattern in filters)
 
     def result(self, call: ExecCall) -> ExecResult | None:
         """Call ``respond``. Its exception becomes an ApiError 500 with the traceback, which the client shows."""
@@ -87,7 +90,7 @@ def command_prefix(command: str | Sequence[str]) -> list[str]:
 
 
 def responder(result: Respond | ExecResult | str | bytes) -> Respond:
-    """A function that gives ``result``. Raises ValueError for a value that is no result, and for an async function."""
+    """Return ``result`` if it is a function, or else a function that returns it. Raises ValueError if it is invalid or async."""
     if callable(result):
         check_plain("result", result)
         return result

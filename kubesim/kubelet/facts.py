@@ -1,7 +1,8 @@
-"""A Pod's spec, parsed into what the kubelet needs: requests, host ports, QoS class, volume dependencies, probes and status templates.
+"""Parses a Pod's spec into what the kubelet needs: requests, host ports, QoS class, referenced objects, probes and status templates.
 
-The result is cached per template. The Pods of a ReplicaSet share one ``containers`` list object, and binding a Pod does not copy it, so the
-identity of that list is the cache key. Nothing here is specific to a single Pod.
+``ParsedPodSpec`` is the result for a Pod, and ``ContainerFacts`` for each of its containers. The result is cached and shared by all Pods of
+a template, so it contains nothing that is specific to one Pod. The Pods of a ReplicaSet share one ``containers`` list object, and binding a
+Pod does not copy it, so the identity of that list is the cache key.
 
 Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodRequests), pkg/kubelet/status.
 """
@@ -17,18 +18,19 @@ from kubesim.kubelet.container_config import config_error
 from kubesim.kubelet.image_names import why_invalid
 from kubesim.types import Object
 
-INIT, SIDECAR, APP, EPHEMERAL = 0, 1, 2, 3
-FIELDS = ("initContainers", "initContainers", "containers", "ephemeralContainers")
-STARTUP, READINESS, LIVENESS = 0, 1, 2
+INIT, SIDECAR, APP, EPHEMERAL = 0, 1, 2, 3  # the kinds of containers; APP is a regular container
+FIELDS = ("initContainers", "initContainers", "containers", "ephemeralContainers")  # the spec field of each kind
+STARTUP, READINESS, LIVENESS = 0, 1, 2  # the kinds of probes
 PROBE_FIELDS = ("startupProbe", "readinessProbe", "livenessProbe")
 PROBE_NAMES = ("Startup", "Readiness", "Liveness")
 RESTART_ALL = "RestartAllContainers"  # an action of a restart rule
-FACTS_MAX = 8192
-SERVED_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "projected", "downwardAPI", "image"))
+CACHE_SIZE_MAX = 8192
+# The volume types that the kubelet mounts without a plugin.
+BUILT_IN_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "projected", "downwardAPI", "image"))
 
 
-class ProbeFacts:
-    """A probe's timing and thresholds, with upstream's defaults. ``exit_code`` is that of an obvious exec command such as ``false``."""
+class ParsedProbe:
+    """A probe's timing and thresholds, with upstream's defaults. ``exit_code`` is predicted from an exec command such as ``false``."""
 
     __slots__ = ("exit_code", "failure_threshold", "grace_ns", "initial_delay_ns", "kind", "period_ns", "success_threshold")
 
@@ -38,14 +40,17 @@ class ProbeFacts:
         self.period_ns = (probe.get("periodSeconds") or 10) * SECOND
         self.success_threshold: int = probe.get("successThreshold") or 1
         self.failure_threshold: int = probe.get("failureThreshold") or 3
-        ending = ending_of((probe.get("exec") or {}).get("command") or ())
-        self.exit_code = ending.code if ending else 0
+        predicted_exit = ending_of((probe.get("exec") or {}).get("command") or ())
+        self.exit_code = predicted_exit.code if predicted_exit else 0
         grace = probe.get("terminationGracePeriodSeconds")
         self.grace_ns: int | None = None if grace is None else grace * SECOND
 
 
-class Need:
-    """A ConfigMap or Secret that a volume or an environment variable requires. ``key`` is empty if no particular key is required."""
+class ObjectRef:
+    """A reference to a ConfigMap or Secret that must exist before a volume can be mounted or a container can start.
+
+    ``key`` is empty if no particular key is required. ``volume`` is empty for a reference from an environment variable.
+    """
 
     __slots__ = ("key", "name", "resource", "volume")
 
@@ -60,12 +65,42 @@ _INITIALIZING, _CREATING = {"waiting": {"reason": "PodInitializing"}}, {"waiting
 
 
 class ContainerFacts:
-    """One container of a template. ``index`` counts the init containers first, then the regular ones, then the ephemeral ones."""
+    """The parsed spec of one container.
+
+    Attributes:
+        index: Its position in the Pod, counting init containers first, then regular containers, then ephemeral containers.
+        kind: ``INIT``, ``SIDECAR``, ``APP`` or ``EPHEMERAL``.
+        restart: Its effective restart policy.
+        probes: Its startup, readiness and liveness probe, each None if it has none.
+        env_refs: The ConfigMaps and Secrets that its environment requires.
+        predicted_exit: When and how its command exits, if it is a simple one such as ``sleep 5``.
+        creating: Its container status before the first start.
+        running: The template of its container status while it runs.
+    """
 
     __slots__ = (
-        "config_error", "creating", "ending", "environment", "field_path", "has_post_start", "has_pre_stop", "has_probes", "image",
-        "image_error", "index", "is_doubtful", "kind", "name", "pre_stop_sleep_ns", "present_message", "probes", "pull_policy", "restart",
-        "rules", "running", "spec",
+        "config_error",
+        "creating",
+        "creation_can_fail",
+        "env_refs",
+        "field_path",
+        "has_post_start",
+        "has_pre_stop",
+        "has_probes",
+        "image",
+        "image_error",
+        "index",
+        "kind",
+        "name",
+        "pre_stop_sleep_ns",
+        "predicted_exit",
+        "present_message",
+        "probes",
+        "pull_policy",
+        "restart",
+        "rules",
+        "running",
+        "spec",
     )  # fmt: skip
 
     def __init__(self, index: int, kind: int, spec: Object, pod_restart: str, has_init: bool) -> None:
@@ -78,25 +113,25 @@ class ContainerFacts:
         self.pull_policy: str = spec.get("imagePullPolicy") or default_pull_policy(self.image)
         self.restart = _restart_policy(kind, spec, pod_restart)
         self.rules = tuple(map(_restart_rule, spec["restartPolicyRules"])) if spec.get("restartPolicyRules") else ()
-        self.probes: tuple[ProbeFacts | None, ...] = (None, None, None)
+        self.probes: tuple[ParsedProbe | None, ...] = (None, None, None)
         if kind in (SIDECAR, APP) and not spec.keys().isdisjoint(PROBE_FIELDS):
-            self.probes = tuple(ProbeFacts(probe, spec[field]) if spec.get(field) else None for probe, field in enumerate(PROBE_FIELDS))
+            self.probes = tuple(ParsedProbe(probe, spec[field]) if spec.get(field) else None for probe, field in enumerate(PROBE_FIELDS))
         self.has_probes = any(self.probes)
         lifecycle = spec.get("lifecycle") or {}
         self.has_post_start = bool(lifecycle.get("postStart"))
         self.has_pre_stop = bool(lifecycle.get("preStop"))
         self.pre_stop_sleep_ns = _sleep_ns(lifecycle["preStop"]) if self.has_pre_stop else 0
-        self.environment = tuple(_environment_needs(spec))
-        self.ending = ending_of([*(spec.get("command") or ()), *(spec.get("args") or ())])
-        self.config_error = ""  # set by TemplateFacts, because it depends on the Pod's securityContext
+        self.env_refs = tuple(_env_refs(spec))
+        self.predicted_exit = ending_of([*(spec.get("command") or ()), *(spec.get("args") or ())])
+        self.config_error = ""  # set by ``TemplateFacts``, because it depends on the Pod's securityContext
         self.image_error = why_invalid(self.image)
-        self.is_doubtful = bool(self.environment or self.image_error or self.pull_policy == "Never")  # whether its creation can fail
+        self.creation_can_fail = bool(self.env_refs or self.image_error or self.pull_policy == "Never")
         self.present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
         waiting = _INITIALIZING if has_init else _CREATING
         status = {"name": self.name, "state": {}, "lastState": {}, "ready": False, "restartCount": 0, "image": self.image, "imageID": ""}
-        tail = _status_tail(spec)
-        self.creating: Object = {**status, "state": waiting, "started": False, **tail}
-        self.running: Object = {**status, "ready": True, "containerID": "", "started": True, **tail}
+        from_spec = _status_from_spec(spec)
+        self.creating: Object = {**status, "state": waiting, "started": False, **from_spec}
+        self.running: Object = {**status, "ready": True, "containerID": "", "started": True, **from_spec}
 
 
 class RestartRule(NamedTuple):
@@ -108,10 +143,10 @@ class RestartRule(NamedTuple):
 
 
 def _sleep_ns(hook: Object) -> int:
-    """How long a lifecycle hook sleeps, by its ``sleep`` action or an obvious command; otherwise 0."""
-    ending = ending_of((hook.get("exec") or {}).get("command") or ())
+    """Return how long a lifecycle hook sleeps, by its ``sleep`` action or a command such as ``sleep 5``; otherwise 0."""
+    predicted_exit = ending_of((hook.get("exec") or {}).get("command") or ())
     seconds: int = (hook.get("sleep") or {}).get("seconds") or 0
-    return ending.after_ns if ending else seconds * SECOND
+    return predicted_exit.after_ns if predicted_exit else seconds * SECOND
 
 
 def _restart_rule(rule: Object) -> RestartRule:
@@ -125,21 +160,21 @@ def _restart_policy(kind: int, spec: Object, pod_restart: str) -> str:
         return "Always"
     if kind == EPHEMERAL:
         return "Never"
-    own = spec.get("restartPolicy") or pod_restart
-    return "OnFailure" if kind == INIT and own == "Always" else own
+    policy = spec.get("restartPolicy") or pod_restart
+    return "OnFailure" if kind == INIT and policy == "Always" else policy
 
 
-def _status_tail(spec: Object) -> Object:
+def _status_from_spec(spec: Object) -> Object:
     """The parts of a container status that repeat the spec: allocated resources and mounts, as kubelets of v1.36 report them."""
-    tail: Object = {}
+    from_spec: Object = {}
     resources = spec.get("resources") or {}
     if resources.get("requests"):
-        tail["allocatedResources"] = resources["requests"]
+        from_spec["allocatedResources"] = resources["requests"]
     if resources:
-        tail["resources"] = resources
+        from_spec["resources"] = resources
     if mounts := spec.get("volumeMounts"):
-        tail["volumeMounts"] = [_mount_status(mount) for mount in mounts]
-    return tail
+        from_spec["volumeMounts"] = [_mount_status(mount) for mount in mounts]
+    return from_spec
 
 
 def _mount_status(mount: Object) -> Object:
@@ -150,39 +185,39 @@ def _mount_status(mount: Object) -> Object:
 
 
 def default_pull_policy(image: str) -> str:
-    """Always for the tag latest (or none), else IfNotPresent: upstream's default, for objects that skipped defaulting."""
+    """Return upstream's default imagePullPolicy, for objects that skipped defaulting: Always if the tag is latest or missing."""
     name, _, digest = image.partition("@")
     tag = name.rpartition("/")[2].partition(":")[2]
     return "IfNotPresent" if digest or (tag and tag != "latest") else "Always"
 
 
-def needs_of(spec: Object) -> list[Need]:
+def needs_of(spec: Object) -> list[ObjectRef]:
     """The ConfigMaps and Secrets without which a Pod cannot start."""
-    needs = [need for volume in spec.get("volumes") or () for need in _volume_needs(volume)]
-    return needs + [need for each in (*(spec.get("initContainers") or ()), *spec["containers"]) for need in _environment_needs(each)]
+    refs = [ref for volume in spec.get("volumes") or () for ref in _volume_refs(volume)]
+    return refs + [ref for each in (*(spec.get("initContainers") or ()), *spec["containers"]) for ref in _env_refs(each)]
 
 
-def _environment_needs(spec: Object) -> list[Need]:
-    needs = []
+def _env_refs(spec: Object) -> list[ObjectRef]:
+    refs = []
     for source in spec.get("envFrom") or ():
         for field, resource in (("configMapRef", "configmaps"), ("secretRef", "secrets")):
             reference = source.get(field)
             if reference and not reference.get("optional"):
-                needs.append(Need(resource, reference["name"]))
+                refs.append(ObjectRef(resource, reference["name"]))
     for variable in spec.get("env") or ():
         origin = variable.get("valueFrom") or {}
         for field, resource in (("configMapKeyRef", "configmaps"), ("secretKeyRef", "secrets")):
             reference = origin.get(field)
             if reference and not reference.get("optional"):
-                needs.append(Need(resource, reference["name"], reference.get("key", "")))
-    return needs
+                refs.append(ObjectRef(resource, reference["name"], reference.get("key", "")))
+    return refs
 
 
-def _volume_needs(volume: Object) -> list[Need]:
+def _volume_refs(volume: Object) -> list[ObjectRef]:
     """The ConfigMaps and Secrets that a volume requires."""
     name = volume["name"]
     sources = (volume.get("projected") or {}).get("sources") or ()
-    needs = []
+    refs = []
     for field, resource, name_field in (("configMap", "configmaps", "name"), ("secret", "secrets", "secretName")):
         direct = volume.get(field)
         found = [(direct, name_field)] if direct else []
@@ -190,9 +225,9 @@ def _volume_needs(volume: Object) -> list[Need]:
         for source, key in found:
             if not source.get("optional"):
                 items = source.get("items") or ()
-                needs.append(Need(resource, source.get(key, ""), "", name))
-                needs += [Need(resource, source.get(key, ""), item["key"], name) for item in items]
-    return needs
+                refs.append(ObjectRef(resource, source.get(key, ""), "", name))
+                refs += [ObjectRef(resource, source.get(key, ""), item["key"], name) for item in items]
+    return refs
 
 
 def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
@@ -205,13 +240,24 @@ def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
 
 
 class TemplateFacts:
-    """The parsed spec of a Pod template. ``memo`` caches Pod conditions, and is shared by templates with the same container names."""
+    """The parsed spec of a Pod, shared by all Pods of one template.
+
+    ``ephemeral_names`` are the names of the Pod's existing ephemeral containers, in order.
+
+    Attributes:
+        scalars: The (name, amount) of the requests other than CPU, memory and ephemeral storage.
+        volume_refs: The ConfigMaps and Secrets that the volumes require.
+        plugin_volumes: The volumes that need a ``VolumePlugin``, such as PersistentVolumeClaims.
+        app_order: The indexes of the regular containers, in the order of their statuses.
+        creating_status: ``containerStatuses`` before any container has started.
+        conditions_cache: Rendered Pod conditions, shared by all templates with the same container names.
+    """
 
     __slots__ = (
         "active_deadline_ns",
         "all_indexes",
         "app_order",
-        "comparand",
+        "conditions_cache",
         "containers",
         "cpu",
         "creating_status",
@@ -219,44 +265,45 @@ class TemplateFacts:
         "ephemeral",
         "ephemeral_order",
         "grace_ns",
+        "has_cacheable_conditions",
         "has_ephemeral",
         "has_init",
         "host_network",
         "host_ports",
         "init_creating_status",
-        "is_plain",
         "is_usual",
         "may_restart_all",
-        "memo",
         "memory",
+        "plugin_volumes",
         "qos",
         "readiness_gates",
         "requests",
         "restart_policy",
         "scalars",
         "spec",
-        "unserved",
-        "volume_needs",
+        "spec_copy",
+        "volume_refs",
     )  # fmt: skip
 
-    def __init__(self, spec: Object, known: Sequence[str] = ()) -> None:
+    def __init__(self, spec: Object, ephemeral_names: Sequence[str] = ()) -> None:
         self.spec = spec
-        self.comparand = dict(spec)  # a copy that gets each Pod's nodeName, so that one dict comparison recognises the template
+        self.spec_copy = dict(spec)  # the cache writes each Pod's nodeName into it, so that one == recognises the template
         self.restart_policy: str = spec.get("restartPolicy") or "Always"
         init = spec.get("initContainers") or ()
         self.has_init = bool(init)
         ephemeral = spec.get("ephemeralContainers") or ()
-        if known:  # existing ephemeral containers keep their index, wherever a patch inserts new ones
-            ephemeral = sorted(ephemeral, key=lambda each: known.index(each["name"]) if each["name"] in known else len(known))
+        if ephemeral_names:  # existing ephemeral containers keep their index, wherever a patch inserts new ones
+            names = ephemeral_names
+            ephemeral = sorted(ephemeral, key=lambda each: names.index(each["name"]) if each["name"] in names else len(names))
         self.has_ephemeral = bool(ephemeral)
-        self.containers = _containers(init, spec["containers"], ephemeral, self.restart_policy)
+        self.containers = _parse_containers(init, spec["containers"], ephemeral, self.restart_policy)
         has_probes = self.may_restart_all = False
         for container in self.containers:
             has_probes |= container.has_probes
             for rule in container.rules:
                 self.may_restart_all |= rule.action == RESTART_ALL
             container.config_error = config_error(container.spec, spec)
-            container.is_doubtful |= bool(container.config_error)
+            container.creation_can_fail |= bool(container.config_error)
         self.all_indexes = tuple(range(len(self.containers)))
         self.requests = {name: amount for name, amount in pod_requests(spec).items() if amount}
         self.cpu = self.requests.get("cpu", 0)
@@ -272,80 +319,84 @@ class TemplateFacts:
         self.active_deadline_ns: int | None = None if deadline is None else deadline * SECOND
         self.readiness_gates = tuple(gate["conditionType"] for gate in spec["readinessGates"]) if spec.get("readinessGates") else ()
         # Whether the conditions of a Pod that starts normally depend on nothing but timestamps, and so can be cached.
-        self.is_plain = not (self.has_init or self.has_ephemeral or self.readiness_gates or self.may_restart_all)
+        self.has_cacheable_conditions = not (self.has_init or self.has_ephemeral or self.readiness_gates or self.may_restart_all)
         volumes = spec.get("volumes") or ()
         self.empty_dirs = tuple(volume["name"] for volume in volumes if "emptyDir" in volume) if volumes else ()
-        self.volume_needs = tuple(need for volume in volumes for need in _volume_needs(volume)) if volumes else ()
-        self.unserved = tuple(volume for volume in volumes if not SERVED_VOLUMES & volume.keys()) if volumes else ()
-        # Whether the fast path of starting applies: no volume to wait for, no deadline and no probe.
-        is_awaited = bool(self.volume_needs or self.unserved or deadline is not None or has_probes)
-        self.is_usual = self.is_plain and not is_awaited
+        self.volume_refs = tuple(ref for volume in volumes for ref in _volume_refs(volume)) if volumes else ()
+        self.plugin_volumes = tuple(volume for volume in volumes if not BUILT_IN_VOLUMES & volume.keys()) if volumes else ()
+        # The fast path for starting a Pod also requires that there is no volume to wait for, no deadline and no probe.
+        has_waits = bool(self.volume_refs or self.plugin_volumes or deadline is not None or has_probes)
+        self.is_usual = self.has_cacheable_conditions and not has_waits
         # upstream sorts container statuses by name, except those of init containers
         ordered = sorted(self.containers, key=lambda each: each.name)
         self.app_order = tuple(each.index for each in ordered if each.kind == APP)
         self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL) if ephemeral else ()
         self.creating_status: list[Any] = [self.containers[index].creating for index in self.app_order]
         self.init_creating_status: list[Any] = [each.creating for each in self.containers if each.kind < APP] if init else []
-        self.memo: dict[Any, Any] = {}
+        self.conditions_cache: dict[Any, Any] = {}
 
     def matches(self, spec: Object) -> bool:
         """Whether a spec with the same ``containers`` list also agrees in all other fields that are parsed here.
 
         Scheduling fields are not compared: each Pod of a DaemonSet has its own affinity.
         """
-        own = self.spec
+        cached_spec = self.spec
         return (
-            spec.get("initContainers") is own.get("initContainers")
-            and spec.get("volumes") is own.get("volumes")
-            and spec.get("restartPolicy") == own.get("restartPolicy")
-            and spec.get("terminationGracePeriodSeconds") == own.get("terminationGracePeriodSeconds")
-            and spec.get("activeDeadlineSeconds") == own.get("activeDeadlineSeconds")
-            and spec.get("hostNetwork") == own.get("hostNetwork")
-            and spec.get("readinessGates") == own.get("readinessGates")
-            and spec.get("securityContext") == own.get("securityContext")
-            and spec.get("resourceClaims") == own.get("resourceClaims")
-            and spec.get("overhead") == own.get("overhead")
-            and spec.get("resources") == own.get("resources")
+            spec.get("initContainers") is cached_spec.get("initContainers")
+            and spec.get("volumes") is cached_spec.get("volumes")
+            and spec.get("restartPolicy") == cached_spec.get("restartPolicy")
+            and spec.get("terminationGracePeriodSeconds") == cached_spec.get("terminationGracePeriodSeconds")
+            and spec.get("activeDeadlineSeconds") == cached_spec.get("activeDeadlineSeconds")
+            and spec.get("hostNetwork") == cached_spec.get("hostNetwork")
+            and spec.get("readinessGates") == cached_spec.get("readinessGates")
+            and spec.get("securityContext") == cached_spec.get("securityContext")
+            and spec.get("resourceClaims") == cached_spec.get("resourceClaims")
+            and spec.get("overhead") == cached_spec.get("overhead")
+            and spec.get("resources") == cached_spec.get("resources")
         )
 
 
-def _containers(init: Any, ordinary: Any, ephemeral: Any, restart_policy: str) -> tuple[ContainerFacts, ...]:
-    found: list[ContainerFacts] = []
+def _parse_containers(init: Any, regular: Any, ephemeral: Any, restart_policy: str) -> tuple[ContainerFacts, ...]:
+    containers: list[ContainerFacts] = []
     for spec in init:
         kind = SIDECAR if spec.get("restartPolicy") == "Always" else INIT
-        found.append(ContainerFacts(len(found), kind, spec, restart_policy, True))
-    for spec in ordinary:
-        found.append(ContainerFacts(len(found), APP, spec, restart_policy, bool(init)))
+        containers.append(ContainerFacts(len(containers), kind, spec, restart_policy, True))
+    for spec in regular:
+        containers.append(ContainerFacts(len(containers), APP, spec, restart_policy, bool(init)))
     for spec in ephemeral:
-        found.append(ContainerFacts(len(found), EPHEMERAL, spec, restart_policy, False))
-    return tuple(found)
+        containers.append(ContainerFacts(len(containers), EPHEMERAL, spec, restart_policy, False))
+    return tuple(containers)
 
 
 class FactsCache:
     """Caches ``TemplateFacts`` by the id of the ``containers`` list. An entry keeps that list alive, so its id cannot be reused."""
 
-    __slots__ = ("_entries", "_memos")
+    __slots__ = ("_conditions_caches", "_entries")
 
     def __init__(self) -> None:
         self._entries: dict[int, TemplateFacts] = {}
-        self._memos: dict[tuple[str, ...], dict[Any, Any]] = {}  # by container names, which is all that the cached conditions mention
+        # Keyed by container names, which are the only part of a spec that the cached conditions mention.
+        self._conditions_caches: dict[tuple[str, ...], dict[Any, Any]] = {}
 
-    def of(self, spec: Object, known: Sequence[str] = ()) -> TemplateFacts:
-        """Parse a Pod's spec, in O(1) for a known template. ``known`` are the names of the Pod's existing ephemeral containers, in order.
+    def of(self, spec: Object, ephemeral_names: Sequence[str] = ()) -> TemplateFacts:
+        """Return the parsed form of a Pod's spec, in O(1) if its template is cached.
+
+        ``ephemeral_names`` are the names of the Pod's existing ephemeral containers, in order.
         """
         if spec.get("ephemeralContainers"):  # not cached: it is specific to one Pod, but shares the template's key
-            return TemplateFacts(spec, known)
+            return TemplateFacts(spec, ephemeral_names)
         containers = spec["containers"]
         facts = self._entries.get(id(containers))
         if facts is not None and facts.spec["containers"] is containers:
-            comparand = facts.comparand
-            comparand["nodeName"] = spec.get("nodeName")
-            if comparand == spec or facts.matches(spec):
+            spec_copy = facts.spec_copy
+            spec_copy["nodeName"] = spec.get("nodeName")
+            if spec_copy == spec or facts.matches(spec):
                 return facts
         facts = TemplateFacts(spec)
-        make_room(self._memos, FACTS_MAX)
-        facts.memo = self._memos.setdefault(tuple(each.name for each in facts.containers), facts.memo)
+        make_room(self._conditions_caches, CACHE_SIZE_MAX)
+        container_names = tuple(each.name for each in facts.containers)
+        facts.conditions_cache = self._conditions_caches.setdefault(container_names, facts.conditions_cache)
         self._entries.pop(id(containers), None)
-        make_room(self._entries, FACTS_MAX)
+        make_room(self._entries, CACHE_SIZE_MAX)
         self._entries[id(containers)] = facts
         return facts

@@ -17,7 +17,8 @@ _REFERENCE = re.compile(rf"(?:{_HOST}/)?{_PART}(?:/{_PART})*(?::\w[\w.-]{{0,127}
 def why_invalid(image: str) -> str:
     """Upstream's error message for an image reference; "" if it is valid."""
     domain, slash, rest = image.partition("/")
-    if not slash or (domain != "localhost" and domain == domain.lower() and not set(".:") & set(domain)):
+    is_registry = domain == "localhost" or domain != domain.lower() or "." in domain or ":" in domain
+    if not slash or not is_registry:
         domain, rest = "docker.io", image
     if domain in ("docker.io", "index.docker.io") and "/" not in rest:
         rest = f"library/{rest}"

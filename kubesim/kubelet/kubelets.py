@@ -1,9 +1,9 @@
-"""All kubelets of a cluster. One Pod informer serves them all, and passes each event to the ``NodeAgent`` of the Pod's node.
+"""All simulated kubelets of a cluster. Each node's kubelet is a ``NodeAgent``, and ``Kubelets`` creates them and routes events to them.
 
-An event therefore costs O(1), however many nodes there are. ConfigMaps and Secrets are watched only once a Pod refers to one. The status
-updates of one instant are sent together at its end, in the order in which the Pods changed.
+One Pod informer serves all nodes, so an event costs O(1) however many nodes there are. ConfigMaps and Secrets are watched only once a Pod
+refers to one. Status updates that arise at the same virtual time are sent together afterwards, in the order in which the Pods changed.
 
-Upstream: pkg/kubelet (one process per node there).
+Upstream: pkg/kubelet, which runs as one process per node.
 """
 
 from collections.abc import Callable, Container
@@ -26,10 +26,10 @@ from kubesim.kubelet.interfaces.volumes import File, Line
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.node_agent import NodeAgent
-from kubesim.kubelet.pod_state import KILL, POKE
+from kubesim.kubelet.pod_state import KILL, REPROBE
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.registration import complete_node
-from kubesim.kubelet.shared import Shared
+from kubesim.kubelet.shared import SharedState
 from kubesim.kubelet.shutdown import periods_of
 from kubesim.kubelet.stages.definition import RESOURCE as STAGES
 from kubesim.kubelet.stages.player import Stages
@@ -41,7 +41,7 @@ KUBELET_WAIT_NS = SECOND  # ``Cluster.apply`` starts a kubelet just after it has
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
-class Kubelets(Shared):
+class Kubelets(SharedState):
     """The kubelets of a cluster. Nodes can be added before and after ``start()``.
 
     Attributes:
@@ -53,14 +53,14 @@ class Kubelets(Shared):
         super().__init__(kernel, link, config or KubeletConfig(), factory or InformerFactory(link))
         self.shutdown_periods = periods_of(self.config.shutdown_grace_ns, self.config.shutdown_critical_grace_ns)
         self.nodes: dict[str, NodeAgent] = {}
-        self._node_count = 0  # the index of the next node; it wraps around only when all Pod CIDRs were used
-        self._taken_ranges: set[str | None] = set()  # the Pod CIDRs to skip: of adopted nodes, or of those that existed at the wrap
-        self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes without a kubelet, by node and uid
-        self.stages: Stages | None = None  # once the kind is served
+        self._next_node_index = 0  # determines a node's address and Pod CIDR; wraps around once all Pod CIDRs were used
+        self._used_cidrs: set[str | None] = set()  # to skip: the Pod CIDRs of adopted nodes, or of the nodes alive at the wraparound
+        self._pods_without_kubelet: dict[str, dict[str, Object]] = {}  # by the name of their node, then by uid
+        self.stages: Stages | None = None  # the controller of kwok's Stages; None until their CRD is established
         self.on_warning: list[Callable[[Problem], object]] = []
         self.on_added: list[Callable[[NodeAgent], object]] = []  # called for each node that joins
         self.exec_rules: list[ExecRule] = []
-        self._has_listed = False  # Nodes in the initial list are left to the caller
+        self._has_listed = False  # false during the informer's initial list, whose Nodes the caller adds or adopts
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)
         self.factory.informer("nodes").add_handler(self._on_node)
@@ -79,18 +79,19 @@ class Kubelets(Shared):
         A node that is given as not ready stays down until ``restore``. With ``is_stored``, its Node exists already and is not created.
         Raises ValueError for a duplicate name or an invalid podCIDR.
         """
-        full = self._completed(node)
+        full = self._with_defaults(node)
         name = full["metadata"]["name"]
         if name in self.nodes:
             raise ValueError(f"node: metadata.name: {name!r}: this node already exists")
         if is_down(node):
             full["status"]["conditions"] = node["status"]["conditions"]
-        agent = self.nodes[name] = (AdoptingAgent if name in self._orphans else NodeAgent)(self, full)
+        agent_class = AdoptingAgent if name in self._pods_without_kubelet else NodeAgent
+        agent = self.nodes[name] = agent_class(self, full)
         agent.alive = not is_down(node)
-        self._node_count += 1
+        self._next_node_index += 1
         agent.register(is_stored)
         if isinstance(agent, AdoptingAgent):
-            agent.adopt(self._orphans.pop(name).values())
+            agent.adopt(self._pods_without_kubelet.pop(name).values())
         self.isolated.discard(name)
         self.reachability_changed(name)
         for listener in list(self.on_added):
@@ -98,39 +99,45 @@ class Kubelets(Shared):
         return agent
 
     def adopt_nodes(self, held: Container[str], down: Container[str], only: Container[str] | None = None) -> None:
-        """Run a kubelet for each stored Node, or for ``only`` these. ``held`` are the uids of Pods to leave unchanged; ``down`` nodes are
-        off.
+        """Start a kubelet for each Node that exists in the API, and let it take over the node's Pods.
+
+        Args:
+            held: The uids of the Pods that must stay exactly as they are until something changes them.
+            down: The names of the nodes that start powered off.
+            only: If given, the names of the only nodes that get a kubelet.
         """
         stored = self.factory.informer("nodes").objects
-        self._taken_ranges = {node["spec"].get("podCIDR") for node in stored.values()}
+        self._used_cidrs = {node["spec"].get("podCIDR") for node in stored.values()}
         for name, node in stored.items():
             if only is not None and name not in only:
                 continue
             spec = {} if ":" in node["spec"].get("podCIDR", "") else node["spec"]  # the Pod network is IPv4
-            agent = self.nodes[name] = AdoptingAgent(self, self._completed({**node, "spec": spec}))
-            self._node_count += 1
+            agent = self.nodes[name] = AdoptingAgent(self, self._with_defaults({**node, "spec": spec}))
+            self._next_node_index += 1
             agent.alive = name not in down
-            agent.adopt(self._orphans.pop(name, {}).values(), held)
+            agent.adopt(self._pods_without_kubelet.pop(name, {}).values(), held)
             if node["status"].get("conditions"):
                 agent.node = {**node, "status": {**node["status"], "nodeInfo": agent.node["status"]["nodeInfo"]}}
                 agent.resume_lease()
             elif agent.alive:
                 agent.register()
 
-    def _completed(self, node: Object) -> Object:
-        while self._node_count >= NODE_COUNT_MAX or (self._taken_ranges and pod_cidr(self._node_count) in self._taken_ranges):
-            if self._node_count < NODE_COUNT_MAX:
-                self._node_count += 1
+    def _with_defaults(self, node: Object) -> Object:
+        """Advance to a node index whose Pod CIDR is free, and return the Node with its missing fields filled in."""
+        while self._next_node_index >= NODE_COUNT_MAX or (self._used_cidrs and pod_cidr(self._next_node_index) in self._used_cidrs):
+            if self._next_node_index < NODE_COUNT_MAX:
+                self._next_node_index += 1
             elif len(self.nodes) < NODE_COUNT_MAX:
-                self._node_count, self._taken_ranges = 0, {agent.node["spec"].get("podCIDR") for agent in self.nodes.values()}
+                self._next_node_index = 0
+                self._used_cidrs = {agent.node["spec"].get("podCIDR") for agent in self.nodes.values()}
             else:
                 raise ValueError(f"node: a cluster has at most {NODE_COUNT_MAX:,} nodes")
-        return complete_node(node, self._node_count, self.config.node_capacity, self.config.version, self.kernel.now_ns)
+        return complete_node(node, self._next_node_index, self.config.node_capacity, self.config.version, self.kernel.now_ns)
 
     def next_index(self) -> int:
         """Reserve a node index, from which a node's address and Pod CIDR are derived."""
-        self._node_count += 1
-        return self._node_count - 1
+        self._next_node_index += 1
+        return self._next_node_index - 1
 
     def node(self, name: str) -> NodeAgent:
         """The agent of a node. Raises ValueError when there is none of this name."""
@@ -152,7 +159,7 @@ class Kubelets(Shared):
         self.node(name).restore()
 
     def shut_down(self, name: str) -> None:
-        """Shut a node down: gracefully when the configuration says so (``shutdown_grace_ns``), else like ``fail``."""
+        """Shut a node down gracefully if ``shutdown_grace_ns`` is configured, and otherwise power it off like ``fail``."""
         self.node(name).shut_down()
 
     def add_static_pod(self, name: str, pod: Object) -> None:
@@ -160,7 +167,7 @@ class Kubelets(Shared):
         self.node(name).add_static(pod)
 
     def disconnect(self, name: str) -> None:
-        """Cut a node off from the apiserver; its containers run on."""
+        """Cut a node off from the apiserver. Its containers keep running."""
         self.node(name).disconnect()
 
     def reconnect(self, name: str) -> None:
@@ -187,9 +194,9 @@ class Kubelets(Shared):
             if worker is None or new is not worker.pod:  # otherwise this event echoes the worker's own write
                 agent.observe(uid, new)
         elif new is not None:
-            self._orphans.setdefault(node_name, {})[uid] = new
-        elif node_name in self._orphans:
-            self._orphans[node_name].pop(uid, None)
+            self._pods_without_kubelet.setdefault(node_name, {})[uid] = new
+        elif node_name in self._pods_without_kubelet:
+            self._pods_without_kubelet[node_name].pop(uid, None)
 
     def _on_node(self, old: Object | None, new: Object | None) -> None:
         if new is None:
@@ -198,7 +205,7 @@ class Kubelets(Shared):
         elif (agent := self.nodes.get(new["metadata"]["name"])) is not None:
             if agent.connected and agent.alive:
                 agent.observe_node(new)
-        elif self._has_listed and not (self.stages and self.stages.plays_nodes):
+        elif self._has_listed and not (self.stages and self.stages.applies_to_nodes):
             self._on_foreign_node(old, new)
 
     def _on_foreign_node(self, old: Object | None, new: Object) -> None:
@@ -207,9 +214,9 @@ class Kubelets(Shared):
             spec = {} if ":" in new["spec"].get("podCIDR", "") else new["spec"]  # the Pod network is IPv4
             self.add_node({**without_field(new, ("status", "conditions")), "spec": spec}, is_stored=True)
         elif old is None:
-            self.kernel.after(KUBELET_WAIT_NS, self._warn_if_unattended, name_of(new))
+            self.kernel.after(KUBELET_WAIT_NS, self._warn_if_no_kubelet, name_of(new))
 
-    def _warn_if_unattended(self, name: str) -> None:
+    def _warn_if_no_kubelet(self, name: str) -> None:
         if name not in self.nodes and name in self.factory.informer("nodes").objects:
             for listener in self.on_warning:
                 listener(Problem(f"Node {name}", NO_KUBELET))
@@ -219,23 +226,23 @@ class Kubelets(Shared):
         if new is None or not is_true(new, "Established"):
             return
         if new["metadata"]["name"] == BEHAVIORS and self.behaviors is None:
-            self.behaviors = Behaviors(self.factory, self._reconsider)
+            self.behaviors = Behaviors(self.factory, self._refresh_behaviours)
             self.behaviors.start()
         elif new["metadata"]["name"] == STAGES and self.stages is None:
             stages = self.stages = Stages(self)
-            self.is_staged = lambda: stages.plays_pods
+            self.stages_run_pods = lambda: stages.applies_to_pods
             stages.start()
 
-    def _reconsider(self, selects: Callable[[Object], bool]) -> None:
+    def _refresh_behaviours(self, selects: Callable[[Object], bool]) -> None:
         for agent in self.nodes.values():
             for worker in list(agent.workers.values()):
                 if selects(worker.pod["metadata"]):
-                    worker.reconsider()
+                    worker.refresh_behaviour()
 
     # Queries
 
     def worker(self, namespace: str, name: str) -> PodWorker:
-        """The worker of a Pod. Raises ValueError when no node has it."""
+        """Return the worker that runs a Pod. Raises ValueError if no node has the Pod."""
         pod = self._pods.objects.get(f"{namespace}/{name}")
         agent = self.nodes.get(pod["spec"].get("nodeName", "")) if pod is not None else None
         worker: PodWorker | None = None
@@ -252,11 +259,14 @@ class Kubelets(Shared):
             (f"{worker.namespace}/{worker.name}", reason)
             for agent in self.nodes.values()
             for worker in agent.workers.values()
-            for reason in ((NO_ADDRESS,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.waits)
+            for reason in ((NO_ADDRESS,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.mount_waits)
         ]
 
     def await_retries(self) -> None:
-        """Make convergence wait for the next retry of every Pod in back-off, because a cause of failures is gone. O(Pods)."""
+        """Keep the cluster from counting as converged until every Pod in back-off has retried. O(Pods).
+
+        Call this when a cause of failures is gone, since the retries may now succeed.
+        """
         for agent in self.nodes.values():
             for worker in agent.workers.values():
                 worker.await_retry()
@@ -277,5 +287,5 @@ class Kubelets(Shared):
         worker.handle((KILL, reason, message, worker.state.facts.grace_ns, ""))
 
     def poke(self, namespace: str, name: str) -> None:
-        """Probe a Pod's containers again at their next period, because the model's results have changed."""
-        self.worker(namespace, name).handle((POKE,))
+        """Probe a Pod's containers again at their next period. Call this when the behaviour model would give other probe results."""
+        self.worker(namespace, name).handle((REPROBE,))

@@ -1,7 +1,8 @@
-"""The kubelet of one node: its Pod workers, resources, runtime and images, and its Node and Lease objects.
+"""``NodeAgent``, the simulated kubelet of one node. It owns the node's Pod workers, resources, runtime and images, and its Node and Lease.
 
 A node that is not ``alive`` is powered off. One that is not ``connected`` keeps running its containers, but cannot reach the apiserver. In
-both states, Pod events are kept in ``inbox`` and handled when it is back.
+both states, Pod events are kept in ``inbox`` and handled when the node is back. A Pod's "behaviour" is the script that says when its
+simulated containers exit, become ready and so on.
 
 Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_node_status.go.
 """
@@ -16,7 +17,7 @@ from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
 from kubesim.apiserver.requests import Request, get
 from kubesim.client.contract import Standing
 from kubesim.client.events import EventRecorder
-from kubesim.kubelet.admission import NodeResources, Refusal, admit, tolerates
+from kubesim.kubelet.admission import NodeResources, Rejection, admit, tolerates
 from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.monitor import NodeMonitor
 from kubesim.kubelet.eviction.pressure import admit_under_pressure, condition_of
@@ -32,14 +33,14 @@ from kubesim.kubelet.registration import (
     address_of,
     allocatable_changes,
     lease_of,
-    ready_conditions,
-    registered,
+    merge_registration,
     reported_images,
-    with_volumes,
+    with_ready_conditions,
+    with_stored_volumes,
 )
-from kubesim.kubelet.resizing import look_again
-from kubesim.kubelet.shared import Shared
-from kubesim.kubelet.shutdown import REFUSAL, Shutdown
+from kubesim.kubelet.resizing import retry_deferred_resizes
+from kubesim.kubelet.shared import SharedState
+from kubesim.kubelet.shutdown import SHUTDOWN_REJECTION, Shutdown
 from kubesim.kubelet.static_pods import StaticPodWorker, delete_mirror, is_mirror, static_pod
 from kubesim.kubelet.status import Host
 from kubesim.kubelet.worker.context import PodContext
@@ -63,10 +64,10 @@ class NodeAgent:
     __slots__ = (
         "alive", "awaited_images", "connected", "host", "images", "inbox", "is_lease_stopped", "kernel", "kubelets", "lease", "link",
         "mirrors", "model", "monitor", "name", "network", "node", "recorder", "registered_ns", "report_is_due",
-        "reported", "resizes", "resources", "runtime", "shutdown", "static", "stream", "user", "workers",
+        "reported_images", "resizes", "resources", "runtime", "shutdown", "static", "stream", "user", "workers",
     )  # fmt: skip
 
-    def __init__(self, kubelets: Shared, node: Object) -> None:
+    def __init__(self, kubelets: SharedState, node: Object) -> None:
         self.kubelets = kubelets
         self.kernel = kubelets.kernel
         self.link = kubelets.link
@@ -74,7 +75,7 @@ class NodeAgent:
         self.node = node
         self.name: str = node["metadata"]["name"]
         self.user = f"system:node:{self.name}"
-        self.stream = kubelets.kernel.rng(f"kubelet/{self.name}")
+        self.stream = kubelets.kernel.rng(f"kubelet/{self.name}")  # this node's random numbers
         self.resources = NodeResources(node)
         self.host = Host(address_of(node))
         self.network = CniPlugin(node["spec"]["podCIDR"])
@@ -84,14 +85,14 @@ class NodeAgent:
         self.recorder = EventRecorder(kubelets.link, "kubelet", self.name)
         self.workers: dict[str, PodWorker] = {}
         self.inbox: dict[str, Object | None] = {}  # by uid, while it is down or disconnected: the latest Pod, or None if deleted
-        self.awaited_images: dict[str, list[Callable[[], None]]] = {}
+        self.awaited_images: dict[str, list[Callable[[], None]]] = {}  # by image: what to call once it is present
         self.resizes: dict[str, PodContext] = {}  # by uid: the Pods with a deferred resize
         self.alive = self.connected = True
-        self.lease: Standing | None = None
+        self.lease: Standing | None = None  # the handle of the Lease, which counts as renewed periodically until it is cancelled
         self.is_lease_stopped = self.report_is_due = False
-        self.reported: list[Object] = []
+        self.reported_images: list[Object] = []
         self.registered_ns = self.kernel.now_ns
-        self.static: dict[tuple[str, str], StaticPodWorker] = {}
+        self.static: dict[tuple[str, str], StaticPodWorker] = {}  # by (namespace, name)
         self.mirrors: dict[str, StaticPodWorker] = {}  # by the mirror's uid
         self.shutdown: Shutdown | None = None
         self.monitor: NodeMonitor | None = None  # created once anything uses memory or disk
@@ -127,10 +128,10 @@ class NodeAgent:
         is_deleted = "deletionTimestamp" in metadata
         if (pod.get("status") or {}).get("phase") in TERMINAL and not is_deleted:
             return
-        if self.kubelets.is_staged():
+        if self.kubelets.stages_run_pods():
             return
-        facts = self.kubelets.facts.of(spec)
-        behaviour = self.adopt_behaviour(pod)
+        facts = self.kubelets.spec_cache.of(spec)
+        behaviour = self.resolve_behaviour(pod)
         worker = self.workers[uid] = PodWorker(self, pod, facts, behaviour)
         for problem in behaviour.problems:
             worker.record("Warning", "InvalidBehaviour", problem)
@@ -140,17 +141,20 @@ class NodeAgent:
         self._admit(worker, facts, spec)
 
     def _admit(self, worker: PodWorker, facts: TemplateFacts, spec: Object) -> None:
-        refusal = None if self.monitor is None else self._under_pressure(self.monitor.conditions, facts, worker)
-        refusal = refusal or admit(facts, spec, self.resources) or (None if self.shutdown is None else REFUSAL)
-        if refusal is not None:
-            worker.handle((REJECT, *refusal))
-            self.kubelets.rejections.count(worker.pod, ": ".join(refusal), self._is_freeing)
+        rejection = None if self.monitor is None else self._pressure_rejection(self.monitor.conditions, facts, worker)
+        if rejection is None:
+            rejection = admit(facts, spec, self.resources)
+        if rejection is None and self.shutdown is not None:
+            rejection = SHUTDOWN_REJECTION
+        if rejection is not None:
+            worker.handle((REJECT, *rejection))
+            self.kubelets.rejections.count(worker.pod, ": ".join(rejection), self._has_terminating_pods)
             return
-        self.resources.take(facts)
+        self.resources.allocate(facts)
         worker.taken = facts
         worker.start()
 
-    def _is_freeing(self) -> bool:
+    def _has_terminating_pods(self) -> bool:
         return any(each.state.closing and not each.state.done for each in self.workers.values())
 
     def add_static(self, pod: Object) -> None:
@@ -160,8 +164,8 @@ class NodeAgent:
         key = (metadata["namespace"], metadata["name"])
         if key in self.static:
             raise ValueError(f"static Pod {key[1]!r}: node {self.name!r} has it already")
-        facts = self.kubelets.facts.of(spec)
-        worker = StaticPodWorker(self, full, facts, self.adopt_behaviour(full), self.mirrors)
+        facts = self.kubelets.spec_cache.of(spec)
+        worker = StaticPodWorker(self, full, facts, self.resolve_behaviour(full), self.mirrors)
         self.workers[worker.uid] = self.static[key] = worker
         self._admit(worker, facts, spec)
 
@@ -172,13 +176,13 @@ class NodeAgent:
             raise ValueError(f"static Pod {name!r}: node {self.name!r} has no such static Pod")
         self.static.pop(key).remove()
 
-    def _under_pressure(self, conditions: tuple[str, ...], facts: TemplateFacts, worker: PodWorker) -> Refusal | None:
+    def _pressure_rejection(self, conditions: tuple[str, ...], facts: TemplateFacts, worker: PodWorker) -> Rejection | None:
         if not conditions:
             return None
         spec = worker.pod["spec"]
         tolerant = tolerates(spec, {"key": "node.kubernetes.io/memory-pressure", "effect": "NoSchedule"})
-        why = admit_under_pressure(conditions, facts.qos, spec.get("priority") or 0, worker.is_static, tolerant)
-        return ("Evicted", why) if why else None
+        message = admit_under_pressure(conditions, facts.qos, spec.get("priority") or 0, worker.is_static, tolerant)
+        return ("Evicted", message) if message else None
 
     def watch(self) -> NodeMonitor:
         """The node's eviction monitor, created on first use."""
@@ -191,50 +195,50 @@ class NodeAgent:
         if self.connected:
             self.recorder.event(self.node, type_, reason, message)
 
-    def adopt_behaviour(self, pod: Object) -> PodBehaviour:
-        """Determine a Pod's behaviour from the model, Behaviors and faults, and pass it to the runtime."""
+    def resolve_behaviour(self, pod: Object) -> PodBehaviour:
+        """Determine a Pod's behaviour from the model, the Behavior objects and active faults, and pass it to the runtime."""
         if self.kubelets.behaviors is not None:
             pod = self.kubelets.behaviors.annotated(pod)
         behaviour = self.model.behaviour(pod)
         if not behaviour.is_plain:
-            behaviour = behaviour.settled(self.stream)
-        for tamper in self.kubelets.tampers:
-            behaviour = tamper(pod, behaviour)
+            behaviour = behaviour.sample(self.stream)
+        for override in self.kubelets.behaviour_overrides:
+            behaviour = override(pod, behaviour)
         if self.runtime.behaviours or not behaviour.is_plain:
-            self.runtime.adopt(pod["metadata"]["uid"], behaviour)
+            self.runtime.set_behaviour(pod["metadata"]["uid"], behaviour)
         return behaviour
 
     def tear_down(self, worker: Worker) -> None:
         """Release the sandbox and resources of a Pod that has ended."""
-        if self.network.is_full:
+        if self.network.is_full:  # this frees an IP address, so Pods that found none may succeed at their next retry
             for other in self.workers.values():
                 if not other.state.sandbox:
                     other.await_retry()
         self.runtime.stop_pod_sandbox(worker.uid)
         for container in worker.state.facts.containers:
-            self.images.used(container.image, self.kernel.now_ns)
+            self.images.mark_used(container.image, self.kernel.now_ns)
         if self.monitor is not None:
-            self.monitor.torn_down(worker)
+            self.monitor.on_pod_terminated(worker)
         if self.shutdown is not None:
-            self.shutdown.torn_down(worker)
+            self.shutdown.on_pod_terminated(worker)
         if worker.taken is not None:
-            self.resources.give_back(worker.taken)
+            self.resources.release(worker.taken)
             worker.taken = None
             if self.resizes:
-                look_again(self)
+                retry_deferred_resizes(self)
 
     def forget(self, worker: Worker) -> None:
         """Drop the worker of a Pod that was deleted and has terminated."""
         self.workers.pop(worker.uid, None)
         self.resizes.pop(worker.uid, None)
         if isinstance(worker, StaticPodWorker):
-            worker.forgotten()
-        self.runtime.adopt(worker.uid, PLAIN)
+            worker.on_forgotten()
+        self.runtime.set_behaviour(worker.uid, PLAIN)
 
     # Images
 
     def pull(self, image: str) -> PullOutcome:
-        """Start pulling an image. The next status update after that will list it."""
+        """Start pulling an image. The first node status update after the pull will list it."""
         outcome = self.images.pull_image(image, self.kernel.now_ns)
         if self.images.changed:
             _, _, waited_ns, duration_ns = outcome
@@ -243,9 +247,9 @@ class NodeAgent:
                 self.kernel.at(done_ns, self._image_arrived, image)
             self.images_changed(done_ns)
             if self.monitor is not None:
-                self.monitor.plan()
-            elif self.images.total_bytes > self._images_bytes_max():
-                self.watch().plan()
+                self.monitor.reschedule()
+            elif self.images.total_bytes > self._monitor_threshold_bytes():
+                self.watch().reschedule()
         return outcome
 
     def images_changed(self, done_ns: int) -> None:
@@ -268,18 +272,18 @@ class NodeAgent:
         self.report_is_due = True
         period_ns = self.kubelets.config.node_status_period_ns
         ticks = (after_ns - self.registered_ns) // period_ns + 1
-        self.kernel.at(self.registered_ns + ticks * period_ns, self._report)
+        self.kernel.at(self.registered_ns + ticks * period_ns, self._report_status)
 
-    def _report(self) -> None:
+    def _report_status(self) -> None:
         self.report_is_due = False
         if self.alive and self.connected:
-            if self._is_misreported() and self.shutdown is None:
+            if self._is_status_outdated() and self.shutdown is None:
                 self._write_status(self._ready_status())
             if not self.kubelets.config.report_images:
                 return
             images = reported_images(self.images, self.kernel.now_ns, self.kubelets.config.node_status_images_max)
-            if images != self.reported:
-                self.reported = images
+            if images != self.reported_images:
+                self.reported_images = images
                 self._write_status({**self.node["status"], "images": images})
             if len(images) < min(self.images.image_count, self.kubelets.config.node_status_images_max):
                 self.images_changed(self.kernel.now_ns)  # some are still being pulled
@@ -289,18 +293,18 @@ class NodeAgent:
     def register(self, is_stored: bool = False) -> None:
         """Create the Node, or take over the one that exists."""
         self.registered_ns = self.kernel.now_ns
-        known = self.node["metadata"]
-        metadata = {key: known[key] for key in ("name", "labels", "annotations") if key in known}
+        given = self.node["metadata"]
+        metadata = {key: given[key] for key in ("name", "labels", "annotations") if key in given}
         body = {**self.node, "metadata": metadata}
         if is_stored:  # a create in flight could arrive after a delete, and bring the Node back
             self._take_over(body, REGISTER_RETRY_MAX)
         else:
-            self.link.send(Request("create", "nodes", "", self.name, body, user=self.user), partial(self._registered, body))
+            self.link.send(Request("create", "nodes", "", self.name, body, user=self.user), partial(self._on_created, body))
 
-    def _registered(self, wanted: Object, outcome: Object | ApiError) -> None:
+    def _on_created(self, wanted: Object, outcome: Object | ApiError) -> None:
         if not isinstance(outcome, ApiError):
             self.observe_node(outcome)
-            self._renew_lease()
+            self._start_lease()
         elif outcome.reason == "AlreadyExists":
             self._take_over(wanted, REGISTER_RETRY_MAX)
         else:
@@ -315,15 +319,15 @@ class NodeAgent:
         request.user = self.user
         status = wanted["status"]  # the informer may replace ``self.node`` meanwhile
 
-        def found(outcome: Object | ApiError) -> None:
+        def on_read(outcome: Object | ApiError) -> None:
             if self._is_removed(outcome):
                 return
             if isinstance(outcome, ApiError):
                 raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
-            merged = registered(outcome, wanted)
-            self.link.send(Request("update", "nodes", "", self.name, merged, user=self.user), updated)
+            merged = merge_registration(outcome, wanted)
+            self.link.send(Request("update", "nodes", "", self.name, merged, user=self.user), on_updated)
 
-        def updated(outcome: Object | ApiError) -> None:
+        def on_updated(outcome: Object | ApiError) -> None:
             if self._is_removed(outcome):
                 return
             if isinstance(outcome, ApiError):
@@ -333,9 +337,9 @@ class NodeAgent:
                 raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
             self.observe_node(outcome)
             self._write_status(status)
-            self._renew_lease()
+            self._start_lease()
 
-        self.link.send(request, found)
+        self.link.send(request, on_read)
 
     def observe_node(self, node: Object) -> None:
         """Apply a new version of the Node object: its labels, taints and allocatable resources."""
@@ -347,21 +351,25 @@ class NodeAgent:
                 body = {"status": {"allocatable": changes}}
                 self.link.send(Request("patch", "nodes", "", self.name, body, "status", {"patchType": "merge"}, self.user))
             if self.resizes:
-                look_again(self)
-            if not self.report_is_due and self._is_misreported():
+                retry_deferred_resizes(self)
+            if not self.report_is_due and self._is_status_outdated():
                 self._report_at_next_tick(self.kernel.now_ns)
 
-    def _is_misreported(self) -> bool:
-        """Whether the Node says that the kubelet is silent, or lacks a change of pressure, as after a write that was lost."""
+    def _is_status_outdated(self) -> bool:
+        """Whether the stored Node has Ready=Unknown, or pressure conditions that differ from the actual ones."""
         if _is_marked_unknown((self.node.get("status") or {}).get("conditions") or ()):
             return True
         monitor = self.monitor
-        return monitor is not None and any(is_true(self.node, name) != (name in monitor.conditions) for name in monitor.ever_held)
+        if monitor is None:
+            return False
+        return any(is_true(self.node, name) != (name in monitor.conditions) for name in monitor.ever_true_conditions)
 
-    def _images_bytes_max(self) -> int:
-        """The total size of images from which the node needs a monitor: half of the low threshold of image garbage collection."""
+    def _monitor_threshold_bytes(self) -> int:
+        """The total image size above which the node needs an eviction monitor: half of image GC's low threshold."""
         capacity = (self.node["status"].get("capacity") or {}).get(EPHEMERAL_STORAGE)
-        return 1 << 62 if capacity is None else amount_of(EPHEMERAL_STORAGE, capacity) * self.kubelets.config.image_gc_low_percent // 200
+        if capacity is None:
+            return 1 << 62  # never reached
+        return amount_of(EPHEMERAL_STORAGE, capacity) * self.kubelets.config.image_gc_low_percent // 200
 
     def write_conditions(self, changed: dict[str, Object]) -> None:
         """Update some of the node's conditions, by type."""
@@ -369,32 +377,32 @@ class NodeAgent:
         self._write_status({**self.node["status"], "conditions": conditions})
 
     def _write_status(self, status: Object, tries: int = REGISTER_RETRY_MAX) -> None:
-        body = {**self.node, "status": with_volumes(status, self.node["status"])}
+        body = {**self.node, "status": with_stored_volumes(status, self.node["status"])}
 
-        def done(outcome: Object | ApiError) -> None:
+        def on_written(outcome: Object | ApiError) -> None:
             if not isinstance(outcome, ApiError):
                 self.observe_node(outcome)
             elif outcome.reason == "Conflict" and tries:
                 request = get("nodes", "", self.name)
                 request.user = self.user
-                self.link.send(request, again)
+                self.link.send(request, on_read_again)
             else:
-                failed(outcome)
+                on_failed(outcome)
 
-        def failed(error: ApiError) -> None:
+        def on_failed(error: ApiError) -> None:
             if error.reason != "NotFound" and not self.report_is_due:
                 self._report_at_next_tick(self.kernel.now_ns)
 
-        def again(found: Object | ApiError) -> None:
-            if not isinstance(found, ApiError):
-                self.observe_node(found)
+        def on_read_again(current: Object | ApiError) -> None:
+            if not isinstance(current, ApiError):
+                self.observe_node(current)
                 self._write_status(status, tries - 1)
             else:
-                failed(found)
+                on_failed(current)
 
-        self.link.send(Request("update", "nodes", "", self.name, body, "status", user=self.user), done)
+        self.link.send(Request("update", "nodes", "", self.name, body, "status", user=self.user), on_written)
 
-    def _renew_lease(self) -> None:
+    def _start_lease(self) -> None:
         if not (self.alive and self.connected) or self.is_lease_stopped or self.lease is not None:
             return
         config = self.kubelets.config
@@ -410,14 +418,14 @@ class NodeAgent:
     # Faults
 
     def stop_lease(self) -> None:
-        """Stop renewing the Lease, also after a reboot. Everything else goes on."""
+        """Stop renewing the Lease until ``resume_lease``, even across a reboot. The kubelet otherwise keeps working."""
         self.is_lease_stopped = True
         self._end_lease()
 
     def resume_lease(self) -> None:
         """Undo ``stop_lease``."""
         self.is_lease_stopped = False
-        self._renew_lease()
+        self._start_lease()
 
     def slow_down(self, factor: int) -> None:
         """Multiply the durations of sandbox creation, image pulls and container starts by ``factor``, as a slow disk would."""
@@ -443,11 +451,11 @@ class NodeAgent:
         self.shutdown = None
         self._end_lease()
         now_ns = self.kernel.now_ns
-        self.images.abort(now_ns)
+        self.images.abort_pulls(now_ns)
         if self.monitor is not None:
             self.monitor.reset()
         for worker in self.workers.values():
-            worker.sync_id += 1
+            worker.sync_id += 1  # cancels a Pod sync in progress
             for index in range(len(worker.state.containers)):
                 worker.close_files(index, now_ns)
         self.kubelets.reachability_changed(self.name)
@@ -476,11 +484,11 @@ class NodeAgent:
             worker.reconnect()
         self._handle_inbox(inbox)
         if self.monitor is not None:
-            self.monitor.plan()
+            self.monitor.reschedule()
         self.kubelets.reachability_changed(self.name)
 
     def disconnect(self) -> None:
-        """Cut the node off from the apiserver: its Pods run on."""
+        """Cut the node off from the apiserver. Its Pods keep running."""
         if self.alive and self.connected:
             self.connected = False
             self._end_lease()
@@ -505,11 +513,11 @@ class NodeAgent:
     def _ready_status(self) -> Object:
         """The status of a Ready node, with its current pressure conditions."""
         now_ns = self.kernel.now_ns
-        status = ready_conditions(self.node["status"], now_ns)
+        status = with_ready_conditions(self.node["status"], now_ns)
         if self.monitor is None or not self.monitor.conditions:
             return status
-        held = {name: condition_of(name, True, now_ns) for name in self.monitor.conditions}
-        return {**status, "conditions": [held.get(each["type"], each) for each in status["conditions"]]}
+        pressure = {name: condition_of(name, True, now_ns) for name in self.monitor.conditions}
+        return {**status, "conditions": [pressure.get(each["type"], each) for each in status["conditions"]]}
 
     def _handle_inbox(self, inbox: dict[str, Object | None]) -> None:
         for uid, pod in inbox.items():

@@ -1,10 +1,11 @@
-"""The state machine of one Pod on its node. ``step(state, event, now_ns)`` handles an event and returns the calls to make, as data.
+"""The state machine of one Pod on its node. ``step(state, event, now_ns)`` handles an event and returns the resulting actions as data.
 
-It changes ``state`` in place, since a copy per event would be too slow, and uses no clock, randomness or I/O. It sets ``state.dirty`` when
-the status has changed; ``status.render`` builds that later, so simultaneous events yield one status update.
+Events and actions ("calls") are tuples, which ``pod_state.py`` lists; the ``PodWorker`` carries the calls out. The machine uses no clock,
+randomness or I/O. It changes ``state`` in place, since a copy per event would be too slow. It sets ``state.dirty`` when the status has
+changed, and ``status.render`` builds the status later, so simultaneous events yield one status update.
 
-Like upstream's pod worker it is serial and level-triggered. After any event, ``_sync`` looks at all containers and starts those that are
-due, with one SYNC_POD call at a time. ``pod_state.py`` lists the events and calls.
+Like upstream's pod worker it is serial and level-triggered. After any event, ``_sync`` examines all containers and starts those that are
+due, with one SYNC_POD call at a time. A container's ``parsed`` attribute is its parsed spec, and the kind ``APP`` is a regular container.
 
 Upstream: pkg/kubelet/pod_workers.go, kubelet.go (SyncPod), kuberuntime/kuberuntime_manager.go (computePodActions).
 """
@@ -12,7 +13,7 @@ Upstream: pkg/kubelet/pod_workers.go, kubelet.go (SyncPod), kuberuntime/kuberunt
 from collections.abc import Callable, Sequence
 
 from kubesim.kernel.time import SECOND, format_duration, format_time
-from kubesim.kubelet import closing, probing, restart_rules
+from kubesim.kubelet import probing, restart_rules, termination
 from kubesim.kubelet.backoff import BACKOFF_NS_MAX, Backoff
 from kubesim.kubelet.facts import APP, EPHEMERAL, INIT, SIDECAR, ContainerFacts, TemplateFacts
 from kubesim.kubelet.pod_state import (
@@ -38,7 +39,7 @@ from kubesim.types import Object
 
 RELIST_NS = SECOND  # a failure is reported at once, and the back-off that follows it one PLEG relist later
 SANDBOX_RETRY_NS = 10 * SECOND
-HOPELESS_TRIES = 30  # after so many failed sandboxes, convergence no longer waits for a retry
+AWAITED_SANDBOX_TRIES = 30  # after this many failures, the retry is a background timer, so the cluster can count as idle
 PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff")
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
 
@@ -50,7 +51,7 @@ def step(state: PodState, event: Event, now_ns: int) -> list[Call]:
     return calls
 
 
-def _start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     state.started_ns = now_ns
     state.started = format_time(now_ns)
     state.dirty = True
@@ -58,7 +59,7 @@ def _start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> Non
     if facts.active_deadline_ns is not None:
         state.deadline_ns = now_ns + facts.active_deadline_ns
         calls.append((TIMER, state.deadline_ns, True))
-    if facts.volume_needs or facts.unserved:
+    if facts.volume_refs or facts.plugin_volumes:
         calls.append((MOUNT,))
         return
     state.mounted = True
@@ -69,7 +70,7 @@ def _start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> Non
         calls.append((SYNC_POD, True, facts.all_indexes))
 
 
-def _reject(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_reject(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, reason, message = event
     state.started_ns = now_ns
     state.started = format_time(now_ns)
@@ -78,7 +79,7 @@ def _reject(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
     calls.append((RECORD, "Warning", reason, message, None))
 
 
-def _update(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_update(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, pod, facts = event
     metadata = pod["metadata"]
     if not state.started:  # deleted before it was admitted
@@ -91,7 +92,7 @@ def _update(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
     if state.facts.readiness_gates and not state.done:
         state.dirty = True
     if "deletionTimestamp" in metadata:
-        closing.delete(state, (metadata.get("deletionGracePeriodSeconds") or 0) * SECOND, now_ns, calls)
+        termination.delete(state, (metadata.get("deletionGracePeriodSeconds") or 0) * SECOND, now_ns, calls)
 
 
 def _apply_new_spec(state: PodState, facts: TemplateFacts, now_ns: int, calls: list[Call]) -> None:
@@ -100,17 +101,17 @@ def _apply_new_spec(state: PodState, facts: TemplateFacts, now_ns: int, calls: l
     if facts.active_deadline_ns is not None and not state.done:
         state.deadline_ns = state.started_ns + facts.active_deadline_ns
         calls.append((TIMER, max(state.deadline_ns, now_ns), True))
-    is_due = len(facts.containers) > len(state.containers)  # ephemeral ones are only ever added
+    needs_sync = len(facts.containers) > len(state.containers)  # ephemeral containers can be added, but never removed
     for container, new in zip(state.containers, facts.containers):
         old, container.facts = container.facts, new
-        why = _restart_reason(old, new)
-        if why and container.status == RUNNING and not state.closing:
-            container.past().force = True
-            closing.stop(container, facts.grace_ns, f"Container {new.name} {why}", calls)
+        restart_reason = _restart_reason(old, new)
+        if restart_reason and container.status == RUNNING and not state.closing:
+            container.ensure_history().force_restart = True
+            termination.stop_container(container, facts.grace_ns, f"Container {new.name} {restart_reason}", calls)
         elif old.image != new.image and container.history is not None:  # its back-off applied to the old image
-            container.history.forget_waits()
-            is_due = True
-    if is_due:
+            container.history.reset_backoffs()
+            needs_sync = True
+    if needs_sync:
         state.containers += [Container(each) for each in facts.containers[len(state.containers) :]]
         state.dirty = state.dirty or not state.done
         _sync(state, now_ns, calls)
@@ -122,17 +123,17 @@ def _restart_reason(old: ContainerFacts, new: ContainerFacts) -> str:
     return "resize requires restart" if must_restart(old, new) else ""
 
 
-def _volumes(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_volumes_mounted(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     state.mounted = True
     _sync(state, now_ns, calls)
 
 
-def _wake(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_wake(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     if state.closing:
         return
     if now_ns >= state.deadline_ns:
         calls.append((RECORD, "Normal", "DeadlineExceeded", DEADLINE_MESSAGE, None))
-        closing.kill(state, "DeadlineExceeded", DEADLINE_MESSAGE, state.facts.grace_ns, now_ns, calls)
+        termination.kill(state, "DeadlineExceeded", DEADLINE_MESSAGE, state.facts.grace_ns, now_ns, calls)
         return
     for container in state.containers:
         if container.history is not None and container.status != RUNNING:
@@ -144,15 +145,15 @@ def _show_backoff(state: PodState, container: Container, now_ns: int, calls: lis
     """Change a failed container's waiting reason to CrashLoopBackOff or ImagePullBackOff, one relist after the failure."""
     history = container.history
     assert history is not None
-    if not history.flip_ns or now_ns < history.flip_ns:
+    if not history.show_backoff_ns or now_ns < history.show_backoff_ns:
         return
-    history.flip_ns = 0
+    history.show_backoff_ns = 0
     if now_ns >= history.due_ns:
         return
     name, index = container.facts.name, container.facts.index
     if container.status == EXITED:
         assert history.backoff is not None
-        history.last = terminated(container)
+        history.last = terminated_state(container)
         history.reason = "CrashLoopBackOff"
         wait = format_duration(history.backoff.delay_ns)
         history.message = f"back-off {wait} restarting failed container={name} pod={state.full_name}"
@@ -171,11 +172,11 @@ def _sync(state: PodState, now_ns: int, calls: list[Call]) -> None:
     """Start the sandbox and the containers that are due, or terminate the Pod if none will run again."""
     if state.syncing or state.closing or not state.mounted or (not state.sandbox and now_ns < state.sandbox_due_ns):
         return
-    if state.restarting and not restart_rules.cleared(state, calls):
+    if state.restarting and not restart_rules.advance_restart_all(state, calls):
         return
     due = _due_init(state, now_ns, calls)
     if state.initialized and not state.closing:
-        due = _due(state, now_ns, calls)
+        due = _due_regular(state, now_ns, calls)
     if state.facts.has_ephemeral and not state.closing:
         due = (*due, *_due_ephemeral(state, now_ns, calls))
     if due:
@@ -197,10 +198,10 @@ def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...
             return ()
         if container.status == EXITED and kind == INIT:
             assert container.history is not None
-            if not container.history.exit_code and not container.history.force:
+            if not container.history.exit_code and not container.history.force_restart:
                 continue
-            if not restart_rules.restarts(container):
-                closing.end(state, FAILED, now_ns, calls)
+            if not restart_rules.should_restart(container):
+                termination.complete(state, FAILED, now_ns, calls)
                 return ()
         wake_ns = _wake_time(container, now_ns)
         if not wake_ns:
@@ -211,7 +212,7 @@ def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...
     return ()
 
 
-def _due(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
+def _due_regular(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
     """The regular and sidecar containers to start now. Terminates the Pod if all regular ones have finished for good."""
     due = []
     earliest_ns = NEVER_NS
@@ -221,7 +222,7 @@ def _due(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
         if facts.kind in (INIT, EPHEMERAL):
             continue
         if container.status != RUNNING:
-            if container.status == EXITED and not restart_rules.restarts(container):
+            if container.status == EXITED and not restart_rules.should_restart(container):
                 continue
             wake_ns = _wake_time(container, now_ns)
             if wake_ns:
@@ -230,7 +231,7 @@ def _due(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
                 due.append(facts.index)
         has_unfinished = has_unfinished or facts.kind == APP
     if not has_unfinished:
-        closing.end(state, _phase_by_exit_codes(state), now_ns, calls)
+        termination.complete(state, _phase_by_exit_codes(state), now_ns, calls)
         return ()
     if earliest_ns < NEVER_NS:
         _set_timer(state, earliest_ns, now_ns, calls)
@@ -251,18 +252,23 @@ def _due_ephemeral(state: PodState, now_ns: int, calls: list[Call]) -> list[int]
 
 
 def _wake_time(container: Container, now_ns: int) -> int:
-    """When to look at a stopped container again; 0 if it may start now."""
+    """Return when a stopped container next needs attention, because its back-off shows or ends; 0 if it may start now."""
     history = container.history
     if history is None or history.due_ns <= now_ns:
         return 0
-    return history.flip_ns if now_ns < history.flip_ns < history.due_ns else history.due_ns
+    return history.show_backoff_ns if now_ns < history.show_backoff_ns < history.due_ns else history.due_ns
 
 
 def _set_timer(state: PodState, time_ns: int, now_ns: int, calls: list[Call]) -> None:
-    """Set a timer unless an earlier one is pending. At the maximum back-off it is a background timer, so that a crash loop converges."""
-    if time_ns < NEVER_NS and not now_ns < state.wake_ns <= time_ns:
+    """Request a WAKE event at ``time_ns``, unless an earlier one is pending.
+
+    At the maximum back-off the timer is a background timer, so that a cluster with a crash-looping Pod can still count as idle.
+    """
+    has_earlier_timer = now_ns < state.wake_ns <= time_ns
+    if time_ns < NEVER_NS and not has_earlier_timer:
         state.wake_ns = time_ns
-        calls.append((TIMER, time_ns, time_ns - now_ns >= BACKOFF_NS_MAX - 2 * RELIST_NS))
+        is_background = time_ns - now_ns >= BACKOFF_NS_MAX - 2 * RELIST_NS
+        calls.append((TIMER, time_ns, is_background))
 
 
 def _phase_by_exit_codes(state: PodState) -> str:
@@ -270,14 +276,14 @@ def _phase_by_exit_codes(state: PodState) -> str:
     return FAILED if failed else SUCCEEDED
 
 
-def _synced(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_sync(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, is_done, ip, results, error = event
     if ip is not None:
         state.sandbox = True
         state.ip = ip
     started = 0
     for result in results:
-        started += _started(state, result, now_ns, calls)
+        started += _record_start(state, result, now_ns, calls)
     if not is_done:
         return
     state.syncing = False
@@ -285,15 +291,18 @@ def _synced(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
         state.sandbox_failures += 1
         state.sandbox_due_ns = now_ns + SANDBOX_RETRY_NS
         calls.append((RECORD, "Warning", "FailedCreatePodSandBox", error, None))
-        calls.append((TIMER, state.sandbox_due_ns, state.sandbox_failures >= HOPELESS_TRIES))
+        calls.append((TIMER, state.sandbox_due_ns, state.sandbox_failures >= AWAITED_SANDBOX_TRIES))
         return
     state.dirty = True
     if started < len(state.containers):  # otherwise all containers are running
         _sync(state, now_ns, calls)
 
 
-def came_up(state: PodState, ip: str | None, results: Sequence[StartResult]) -> bool:
-    """The fast path for a new Pod's last SYNC event, if all containers run and are ready. With False, pass the event to ``step``."""
+def try_fast_start(state: PodState, ip: str | None, results: Sequence[StartResult]) -> bool:
+    """Apply a new Pod's last SYNC event directly, if all its containers have started and are ready. Return whether that was the case.
+
+    This is a fast path. If it returns False, nothing has changed and the caller must pass the event to ``step``.
+    """
     containers = state.containers
     if not state.facts.is_usual or ip is None or len(results) != len(containers):
         return False
@@ -313,15 +322,15 @@ def came_up(state: PodState, ip: str | None, results: Sequence[StartResult]) -> 
     return True
 
 
-def _started(state: PodState, result: StartResult, now_ns: int, calls: list[Call]) -> bool:
+def _record_start(state: PodState, result: StartResult, now_ns: int, calls: list[Call]) -> bool:
     """Record the result of starting one container, and return whether it runs."""
     index, time_ns, container_id, image_id, ready_delay_ns, error, _, _ = result
     container = state.containers[index]
     if error:
-        _not_started(container, result, now_ns)
+        _record_start_failure(container, result, now_ns)
         return False
     if container.history is not None:
-        _remember_failure(container, now_ns)
+        _record_restart(container, now_ns)
     container.attempt += 1
     container.status = RUNNING
     container.started_ns = time_ns
@@ -344,47 +353,48 @@ def _started(state: PodState, result: StartResult, now_ns: int, calls: list[Call
     return True
 
 
-def _remember_failure(container: Container, now_ns: int) -> None:
+def _record_restart(container: Container, now_ns: int) -> None:
     """On a restart: move the last exit to ``lastState``, count the restart, and increase the back-off."""
     history = container.history
     assert history is not None
     if container.attempt and history.reason != restart_rules.REASON:  # RestartAllContainers has counted it already
         container.restarts += 1
     if container.status == EXITED:
-        history.last = terminated(container)
-    if container.attempt and (container.status == EXITED or history.reason == "CrashLoopBackOff") and not history.force:
+        history.last = terminated_state(container)
+    if container.attempt and (container.status == EXITED or history.reason == "CrashLoopBackOff") and not history.force_restart:
         if history.backoff is None:
             history.backoff = Backoff()
         history.backoff.next(history.finished_ns, now_ns)
     history.reason = history.message = ""
-    history.due_ns = history.flip_ns = 0
-    history.stopping = history.force = False
+    history.due_ns = history.show_backoff_ns = 0
+    history.stopping = history.force_restart = False
 
 
-def _not_started(container: Container, result: StartResult, now_ns: int) -> None:
-    """Put a container that could not start into waiting. A failed pull backs off; other failures bring their own retry time."""
-    history = container.past()
+def _record_start_failure(container: Container, result: StartResult, now_ns: int) -> None:
+    """Put a container that could not start into the waiting state. A failed pull backs off; other results have a retry time."""
+    history = container.ensure_history()
     if container.status == EXITED:
-        history.last = terminated(container)
+        history.last = terminated_state(container)
     container.status = WAITING
-    history.reason, history.message = result[5], result[6]
-    if result[5] in PULL_ERRORS:
+    _, _, _, _, _, reason, message, retry_ns = result
+    history.reason, history.message = reason, message
+    if reason in PULL_ERRORS:
         if history.pull is None:
             history.pull = Backoff()
         history.pull.next(now_ns, now_ns)
         history.due_ns = now_ns + history.pull.delay_ns
-        history.flip_ns = now_ns + RELIST_NS
+        history.show_backoff_ns = now_ns + RELIST_NS
     else:
-        history.due_ns = result[7]
-        history.flip_ns = 0
+        history.due_ns = retry_ns
+        history.show_backoff_ns = 0
 
 
-def _exited(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_exit(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, index, attempt, exit_code, reason, finished_ns = event
     container = state.containers[index]
     if container.attempt != attempt or container.status != RUNNING:
         return
-    history = container.past()
+    history = container.ensure_history()
     container.status = EXITED
     container.started = False
     container.ready = container.facts.kind == INIT and exit_code == 0
@@ -393,52 +403,56 @@ def _exited(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
     history.stopping = False
     state.dirty = True
     if state.closing:
-        closing.go_on(state, now_ns, calls)
+        termination.advance(state, now_ns, calls)
         return
-    due_ns = finished_ns if history.backoff is None or history.force else history.backoff.due_ns(finished_ns)
+    due_ns = finished_ns if history.backoff is None or history.force_restart else history.backoff.due_ns(finished_ns)
     history.due_ns = due_ns
-    history.flip_ns = now_ns + RELIST_NS if due_ns > now_ns + RELIST_NS else 0
-    if state.facts.may_restart_all and restart_rules.begins_anew(container):
+    history.show_backoff_ns = now_ns + RELIST_NS if due_ns > now_ns + RELIST_NS else 0
+    if state.facts.may_restart_all and restart_rules.triggers_restart_all(container):
         state.restarting = True
     _sync(state, now_ns, calls)
 
 
-def _probed(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    container = state.containers[event[1]]
-    if container.attempt == event[2] and container.status == RUNNING and not state.closing:
-        was = (container.started, container.ready)
-        probing.answer(state, container, event, now_ns, calls)
-        if was != (container.started, container.ready):
+def _on_probe(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    index, attempt = event[1], event[2]
+    container = state.containers[index]
+    if container.attempt == attempt and container.status == RUNNING and not state.closing:
+        before = (container.started, container.ready)
+        probing.handle_result(state, container, event, now_ns, calls)
+        if before != (container.started, container.ready):
             state.dirty = True
             _sync(state, now_ns, calls)
 
 
-def _became_ready(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    container = state.containers[event[1]]
-    if container.attempt == event[2] and container.status == RUNNING and not container.ready:
+def _on_ready(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    _, index, attempt = event
+    container = state.containers[index]
+    if container.attempt == attempt and container.status == RUNNING and not container.ready:
         container.ready = True
         state.dirty = True
 
 
-def _gone(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    closing.gone(state, now_ns, calls)
+def _on_gone(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    termination.on_object_removed(state, now_ns, calls)
 
 
-def _reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     """Recover from a reboot, which has ended all containers. Init containers run again, and the others follow their restart policy."""
     if state.done:
         return
-    had_sandbox, state.sandbox, state.ip = state.sandbox, False, ""
+    had_sandbox = state.sandbox
+    state.sandbox = False
+    state.ip = ""
     state.syncing = False
     state.sandbox_due_ns = state.wake_ns = 0
     state.dirty = True
     for container in state.containers:
-        _lose(container, now_ns)
+        _reset_after_reboot(container, now_ns)
         if container.facts.kind == INIT and container.status == EXITED:
-            container.past().force = True  # a new sandbox is initialised from the beginning
+            container.ensure_history().force_restart = True  # a new sandbox is initialised from the beginning
     state.initialized = not state.facts.has_init
     if state.closing:
-        closing.go_on(state, now_ns, calls)
+        termination.advance(state, now_ns, calls)
         return
     if had_sandbox:
         calls.append((RECORD, "Normal", "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.", None))
@@ -448,50 +462,52 @@ def _reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
         calls.append((MOUNT,))
         return
     if state.facts.restart_policy == "Never" and any(c.attempt for c in state.containers):
-        closing.end(state, FAILED, now_ns, calls)
+        termination.complete(state, FAILED, now_ns, calls)
         return
     _sync(state, now_ns, calls)
 
 
-def _lose(container: Container, now_ns: int) -> None:
+def _reset_after_reboot(container: Container, now_ns: int) -> None:
     container.probes = None
     container.started = False
     if container.status == RUNNING:
-        history = container.past()
+        history = container.ensure_history()
         container.status = EXITED
         container.ready = False
         history.exit_code, history.exit_reason, history.finished_ns = 255, "Unknown", now_ns
         history.stopping = False
     if container.history is not None:  # back-offs were only in the kubelet's memory
-        container.history.forget_waits()
+        container.history.reset_backoffs()
 
 
-def _kill(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_kill(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     _, reason, message, grace_ns, disruption = event
     if not state.closing:
         state.disruption = disruption
-    closing.kill(state, reason, message, grace_ns, now_ns, calls)
+    termination.kill(state, reason, message, grace_ns, now_ns, calls)
 
 
-def _poke(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+def _on_reprobe(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
     for container in state.containers:
         if container.status == RUNNING and container.probes is not None and not state.closing:
-            probing.wake(container, now_ns, calls)
+            probing.resume_suspended(container, now_ns, calls)
 
 
-def _retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    container = state.containers[event[1]]
+def _on_retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    _, index, retry_ns = event
+    container = state.containers[index]
     if container.history is not None and container.status == WAITING and not state.closing:
-        container.history.due_ns = max(event[2], now_ns)
+        container.history.due_ns = max(retry_ns, now_ns)
         _sync(state, now_ns, calls)
 
 
-def _resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    for container, delay_ns in zip(state.containers, event[1]):
+def _on_resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    _, ready_delays_ns = event
+    for container, delay_ns in zip(state.containers, ready_delays_ns):
         if container.status != RUNNING or container.facts.kind not in (SIDECAR, APP):
             continue
         if container.facts.has_probes:
-            probing.resume(container, now_ns, calls)
+            probing.take_over(container, now_ns, calls)
         elif not container.ready and delay_ns is not None:
             calls.append((BECOME_READY, container.facts.index, container.attempt, max(container.started_ns + delay_ns, now_ns)))
     if state.facts.active_deadline_ns is not None:
@@ -503,8 +519,8 @@ def _resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
         calls.append((MOUNT,))
 
 
-def terminated(container: Container) -> Object:
-    """The ``terminated`` state of a container, with upstream's field order."""
+def terminated_state(container: Container) -> Object:
+    """The ``terminated_state`` state of a container, with upstream's field order."""
     history = container.history
     assert history is not None
     state: Object = {"exitCode": history.exit_code, "reason": history.exit_reason}
@@ -518,6 +534,8 @@ def terminated(container: Container) -> Object:
     return state
 
 
+# Indexed by the event constants of pod_state.py.
 _HANDLERS: tuple[Callable[[PodState, Event, int, list[Call]], None], ...] = (
-    _start, _reject, _update, _volumes, _synced, _exited, _probed, _became_ready, _wake, _gone, _reboot, _kill, _poke, _retry, _resume,
+    _on_start, _on_reject, _on_update, _on_volumes_mounted, _on_sync, _on_exit, _on_probe, _on_ready, _on_wake, _on_gone,
+    _on_reboot, _on_kill, _on_reprobe, _on_retry, _on_resume,
 )  # fmt: skip

@@ -1,7 +1,7 @@
-"""The state of the Pod state machine, and its events (inputs) and calls (outputs).
+"""The state of a Pod's state machine (``pod_machine.py``), with its events (inputs) and calls (actions for the Pod worker to carry out).
 
-Both are plain tuples. The first item is one of the constants below, and the comment beside it lists the other items. Times are absolute, in
-ns.
+Events and calls are tuples. The first item is one of the constants below. The comment beside each constant lists the other items, if there
+are any, before a colon. ``index`` is a container's position in ``PodState.containers``. Times are absolute, in nanoseconds.
 
 Invariants: a terminal ``phase`` never changes; a container's ``restarts`` only grows; ``done`` implies that no container runs; ``syncing``
 is set from a SYNC_POD call until its last SYNC event.
@@ -10,7 +10,7 @@ is set from a SYNC_POD call until its last SYNC event.
 from typing import Any
 
 from kubesim.kubelet.backoff import Backoff
-from kubesim.kubelet.facts import ContainerFacts, ProbeFacts, TemplateFacts
+from kubesim.kubelet.facts import ContainerFacts, ParsedProbe, TemplateFacts
 from kubesim.types import Object
 
 NEVER_NS = 2**62  # later than every time a simulation reaches
@@ -18,7 +18,7 @@ NEVER_NS = 2**62  # later than every time a simulation reaches
 # Events.
 START = 0  # the node admitted the Pod
 REJECT = 1  # reason, message: the node refused it
-UPDATE = 2  # object, facts: the API object changed
+UPDATE = 2  # Pod object, parsed spec: the API object changed
 VOLUMES = 3  # every volume is set up
 SYNC = 4  # done, ip or None, results (see StartResult), error: progress of a SYNC_POD call
 EXIT = 5  # index, attempt, exit code, reason, finished_ns: a container ended
@@ -27,19 +27,19 @@ READY = 7  # index, attempt: a container without a readiness probe has become re
 WAKE = 8  # a TIMER has fired
 GONE = 9  # the API object does not exist any more
 REBOOT = 10  # the node has rebooted, which has ended all containers and the sandbox
-KILL = 11  # reason, message, grace_ns, disruption: the Pod must end (eviction); ``disruption``: the message of its DisruptionTarget, or ""
-POKE = 12  # the Pod's behaviour has changed, so suspended probes must run again
-RETRY = 13  # index, time_ns: what a container lacked exists now; retry at that time
-RESUME = 14  # ready_delay_ns or None of each container: the state was recovered from a status, and needs its timers
+KILL = 11  # reason, message, grace_ns, DisruptionTarget message or "": the kubelet terminates the Pod, as for an eviction
+REPROBE = 12  # probes may now give other results, so suspended probes must run again
+RETRY = 13  # index, time_ns: the image, ConfigMap or Secret that a container lacked exists now; retry at that time
+RESUME = 14  # a list of each container's ready_delay_ns or None: the state was rebuilt from a Pod status, and needs its timers
 
 # Calls.
 MOUNT = 0  # set up the volumes
 SYNC_POD = 1  # needs_sandbox, indexes: make the sandbox, then start these containers in order
 STOP = 2  # index, attempt, grace_ns: pre-stop hook, TERM, KILL
-TIMER = 3  # time_ns, is_standing: send WAKE then; convergence ignores a standing (background) timer
-ASK_PROBE = 4  # index, attempt, kind, time_ns: probe then
-BECOME_READY = 5  # index, attempt, time_ns: send READY then
-RECORD = 6  # type, reason, message, index or None: an event about the Pod or one container
+TIMER = 3  # time_ns, is_background: send WAKE at that time; a background timer does not keep the cluster from being idle
+ASK_PROBE = 4  # index, attempt, kind, time_ns: run a probe at that time
+BECOME_READY = 5  # index, attempt, time_ns: send READY at that time
+RECORD = 6  # type, reason, message, index or None: record a Kubernetes Event about the Pod or one container
 ABORT_SYNC = 7  # cancel the SYNC_POD call in progress
 TEARDOWN = 8  # no container runs: remove sandbox and volumes, give the resources back
 DELETE = 9  # after the next status write, delete the API object with grace 0
@@ -50,52 +50,62 @@ StartResult = tuple[int, int, str, str, int | None, str, str, int]
 Event = tuple[Any, ...]
 Call = tuple[Any, ...]
 
-WAITING, RUNNING, EXITED = 0, 1, 2
+WAITING, RUNNING, EXITED = 0, 1, 2  # the values of ``Container.status``
 PENDING, RUN, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"
 
 
 class Probe:
-    """The state of one probe. ``last`` is the latest result and ``count`` its repetitions; ``settled`` is the last to reach its threshold.
-    """
+    """The state of one probe of a running container."""
 
-    __slots__ = ("asleep", "base_ns", "count", "facts", "last", "settled")
+    __slots__ = ("base_ns", "confirmed", "count", "facts", "is_suspended", "last")
 
-    def __init__(self, facts: ProbeFacts, base_ns: int) -> None:
+    def __init__(self, facts: ParsedProbe, base_ns: int) -> None:
         self.facts = facts
-        self.base_ns = base_ns
-        self.last: bool | None = None
-        self.count = 0
-        self.settled: bool | None = None
-        self.asleep = False
+        self.base_ns = base_ns  # the time of the first probe; the others follow at multiples of the period
+        self.last: bool | None = None  # the latest result
+        self.count = 0  # how many times in a row that result was seen
+        self.confirmed: bool | None = None  # the latest result that has reached its success or failure threshold
+        self.is_suspended = False  # no probe is scheduled, because the result is not going to change
 
 
 class History:
     """The exits, waiting reason and back-offs of a container. It is created on demand, since most containers never need one."""
 
     __slots__ = (
-        "backoff", "due_ns", "exit_code", "exit_message", "exit_reason", "finished_ns", "flip_ns", "force", "last", "message", "pull",
-        "reason", "stopping",
+        "backoff",
+        "due_ns",
+        "exit_code",
+        "exit_message",
+        "exit_reason",
+        "finished_ns",
+        "force_restart",
+        "last",
+        "message",
+        "pull",
+        "reason",
+        "show_backoff_ns",
+        "stopping",
     )  # fmt: skip
 
     def __init__(self) -> None:
-        self.reason = ""  # of the waiting state
+        self.reason = ""  # the reason and message of the waiting state
         self.message = ""
         self.exit_code = 0
         self.exit_reason = ""
         self.exit_message = ""
         self.finished_ns = 0
         self.last: Object | None = None  # lastState.terminated
-        self.backoff: Backoff | None = None
-        self.pull: Backoff | None = None
+        self.backoff: Backoff | None = None  # for restarts
+        self.pull: Backoff | None = None  # for image pulls
         self.due_ns = 0  # the earliest time of the next start
-        self.flip_ns = 0  # when the waiting reason changes to CrashLoopBackOff or ImagePullBackOff
-        self.stopping = False
-        self.force = False  # restart it regardless of the restart policy
+        self.show_backoff_ns = 0  # when the waiting reason changes to CrashLoopBackOff or ImagePullBackOff
+        self.stopping = False  # a STOP call is in progress
+        self.force_restart = False  # restart it regardless of the restart policy
 
-    def forget_waits(self) -> None:
+    def reset_backoffs(self) -> None:
         """Reset the back-offs, so that the container may start now."""
         self.backoff = self.pull = None
-        self.due_ns = self.flip_ns = 0
+        self.due_ns = self.show_backoff_ns = 0
 
 
 class Container:
@@ -107,7 +117,7 @@ class Container:
     )  # fmt: skip
 
     def __init__(self, facts: ContainerFacts) -> None:
-        self.facts = facts
+        self.facts = facts  # the container's parsed spec
         self.status = WAITING
         self.attempt = self.exit_timer = 0
         self.restarts = 0
@@ -117,29 +127,65 @@ class Container:
         self.container_id = ""
         self.image_id = ""
         self.history: History | None = None
-        self.probes: list[Probe | None] | None = None
+        self.probes: list[Probe | None] | None = None  # startup, readiness and liveness; None while it is not probed
 
-    def past(self) -> History:
-        """Its ``History``, created on first use."""
+    def ensure_history(self) -> History:
+        """Return the container's ``History``, creating it on first use."""
         if self.history is None:
             self.history = History()
         return self.history
 
 
 class PodState:
-    """One Pod on one node.
+    """The state of one Pod on one node.
 
     Attributes:
+        parsed: The Pod's parsed spec.
         dirty: The status has changed since it was last rendered.
-        closing: The Pod is terminating.
-        done: It has terminated: no container runs, or ever will.
-        restarting: Its containers are being stopped for RestartAllContainers.
+        mounted: All volumes are mounted.
+        sandbox: The sandbox exists.
+        terminating: The Pod has begun to terminate. This stays true afterwards.
+        done: The Pod has terminated: no container runs, or ever will.
+        deleted: The API object has a deletionTimestamp.
+        gone: The API object no longer exists.
+        restarting: The containers are being stopped for RestartAllContainers.
+        wake_ns: The time of the last back-off timer that was requested.
+        deadline_ns: When ``activeDeadlineSeconds`` expires.
+        final_phase: The phase to report once the Pod has terminated; "" if the exit codes will decide it.
     """
 
     __slots__ = (
-        "awaits_retry", "close_ns", "closing", "conditions", "containers", "deadline_ns", "deleted", "dirty", "disruption", "done", "facts",
-        "final_phase", "generation", "gone", "initialized", "ip", "message", "metadata", "mounted", "phase", "reason", "rejected",
-        "resizes", "restarting", "sandbox", "sandbox_due_ns", "sandbox_failures", "started", "started_ns", "syncing", "wake_ns",
+        "awaits_retry",
+        "closing",
+        "conditions",
+        "containers",
+        "deadline_ns",
+        "deleted",
+        "dirty",
+        "disruption",
+        "done",
+        "facts",
+        "final_phase",
+        "generation",
+        "gone",
+        "initialized",
+        "ip",
+        "kill_at_ns",
+        "message",
+        "metadata",
+        "mounted",
+        "phase",
+        "reason",
+        "rejected",
+        "resizes",
+        "restarting",
+        "sandbox",
+        "sandbox_due_ns",
+        "sandbox_failures",
+        "started",
+        "started_ns",
+        "syncing",
+        "wake_ns",
     )  # fmt: skip
 
     def __init__(self, pod: Object, facts: TemplateFacts) -> None:
@@ -154,7 +200,7 @@ class PodState:
         self.started_ns = 0
         self.started = ""  # the same in RFC 3339, for startTime
         self.containers = [Container(each) for each in facts.containers]
-        self.conditions: list[Object] | None = None  # the kubelet's own, as last rendered
+        self.conditions: list[Object] | None = None  # the conditions that the kubelet owns, as last rendered
         self.initialized = not facts.has_init
         self.mounted = self.sandbox = self.syncing = self.closing = self.done = self.dirty = False
         self.deleted = self.gone = self.rejected = self.restarting = False
@@ -162,7 +208,7 @@ class PodState:
         self.sandbox_failures = 0
         self.awaits_retry = False  # the cause of a back-off has changed since the last attempt began
         self.wake_ns = 0
-        self.close_ns = 0
+        self.kill_at_ns = 0
         self.deadline_ns = NEVER_NS
         self.final_phase = ""
         self.resizes: dict[str, Object] = {}  # the conditions about a resize, by type

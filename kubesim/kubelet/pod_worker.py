@@ -1,4 +1,7 @@
-"""The worker of one Pod: feeds events to its state machine and dispatches the resulting calls to ``worker/``.
+"""The worker of one Pod on a simulated node. It feeds events to the Pod's state machine and carries out the calls that it returns.
+
+Events and calls are tuples, which ``pod_state.py`` lists. The modules in ``worker/`` implement most calls. A Pod's "behaviour" is the
+script that says when its simulated containers exit, how much memory they use and so on.
 
 Upstream: pkg/kubelet/pod_workers.go.
 """
@@ -8,11 +11,11 @@ from collections.abc import Callable
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
 from kubesim.kernel.time import format_time
 from kubesim.kubelet import resizing
-from kubesim.kubelet.interfaces.simulated import KILLED
+from kubesim.kubelet.interfaces.simulated import KILLED_EXIT_CODE
 from kubesim.kubelet.models.contract import ContainerBehaviour
 from kubesim.kubelet.pod_machine import step
 from kubesim.kubelet.pod_state import (
-    POKE,
+    REPROBE,
     RUNNING,
     START,
     SYNC_POD,
@@ -57,29 +60,33 @@ class PodWorker(StatusWriter):
             return
         self.pod = new
         metadata = new["metadata"]
-        facts = self.state.facts if new["spec"] is old["spec"] else resizing.facts_of(self, new["spec"])
+        facts = self.state.facts if new["spec"] is old["spec"] else resizing.effective_spec(self, new["spec"])
         if metadata.get("annotations") != old["metadata"].get("annotations"):
-            self.reconsider()
+            self.refresh_behaviour()
         if new.get("status") is not old.get("status"):
             self._reconcile(new)
         self.handle((UPDATE, new, facts))
 
-    def reconsider(self) -> None:
+    def refresh_behaviour(self) -> None:
         """Determine the Pod's behaviour again, and apply it to the running containers."""
-        before, self.behaviour = self.behaviour, self.node.adopt_behaviour(self.pod)
+        before = self.behaviour
+        self.behaviour = self.node.resolve_behaviour(self.pod)
         for container in self.state.containers:
             if container.status == RUNNING:
                 facts = container.facts
                 running.track_usage(self, facts.index, container.attempt, container.started_ns)
-                if _ends_differently(before.of(facts.name), self.behaviour.of(facts.name)):
+                if _exit_has_changed(before.of(facts.name), self.behaviour.of(facts.name)):
                     running.plan_exit(self, facts.index, container.attempt, container.started_ns, facts.restart == "Always")
         for listener in self.node.kubelets.on_usage:
             listener(self.pod)
-        self.handle((POKE,))
+        self.handle((REPROBE,))
         self.await_retry()
 
     def add_memory(self, name: str, amount_bytes: int) -> None:
-        """Let a container use this much beyond what its behaviour says, in place of an earlier amount."""
+        """Add ``amount_bytes`` to the memory usage of the container ``name``, replacing any amount that was added before.
+
+        This is how a simulated load on a workload reaches its Pods.
+        """
         if amount_bytes != self.added_bytes(name):
             self.added_memory = (name, amount_bytes)
             for container in self.state.containers:
@@ -87,22 +94,23 @@ class PodWorker(StatusWriter):
                     running.track_usage(self, container.facts.index, container.attempt, container.started_ns)
 
     def await_retry(self) -> None:
-        """Make convergence wait for the Pod's next retry, because the cause of its failure may be gone."""
+        """Keep the cluster from counting as converged before the Pod's next retry, because its failure's cause may be gone."""
         retries.cause_changed(self)
 
     def end_container(self, index: int, code: int) -> None:
-        """Let a container exit now, with this code."""
+        """Make a container exit now with this code."""
         reason = "Completed" if code == 0 else "Error"
         running.exit_container(self, index, self.state.containers[index].attempt, code, reason, self.node.kernel.now_ns)
 
     def kill_for_memory(self, index: int) -> None:
         """OOM-kill a container."""
-        running.exit_container(self, index, self.state.containers[index].attempt, KILLED, "OOMKilled", self.node.kernel.now_ns)
+        running.exit_container(self, index, self.state.containers[index].attempt, KILLED_EXIT_CODE, "OOMKilled", self.node.kernel.now_ns)
 
-    def _timer(self, call: Call) -> None:
-        _, time_ns, is_standing = call
-        is_standing = is_standing and (time_ns >= self.state.deadline_ns or not retries.is_awaited(self))
-        self.node.kernel.at(time_ns, self._wake, priority=PRIORITY_STANDING if is_standing else PRIORITY_NORMAL)
+    def _set_timer(self, call: Call) -> None:
+        _, time_ns, is_background = call
+        # A retry that may succeed must be an ordinary timer, so that the cluster does not count as idle before it.
+        is_background = is_background and (time_ns >= self.state.deadline_ns or not retries.is_awaited(self))
+        self.node.kernel.at(time_ns, self._wake, priority=PRIORITY_STANDING if is_background else PRIORITY_NORMAL)
 
     def _wake(self) -> None:
         if self.node.alive:
@@ -113,23 +121,24 @@ class PodWorker(StatusWriter):
         self.record(type_, reason, message, index)
 
     def _abort_sync(self, call: Call) -> None:
-        self.sync_id += 1
+        self.sync_id += 1  # the pending steps of the sync see the new id and stop
 
     def _teardown(self, call: Call) -> None:
-        self.waits = ()
+        self.mount_waits = ()
         self.node.tear_down(self)
 
     def _forget(self, call: Call) -> None:
         self.node.forget(self)
 
 
-def _ends_differently(old: ContainerBehaviour, new: ContainerBehaviour) -> bool:
-    """Whether a running container needs a new end. One that loses its ``run-for`` keeps the end that it has."""
+def _exit_has_changed(old: ContainerBehaviour, new: ContainerBehaviour) -> bool:
+    """Whether a running container's exit must be rescheduled. If ``run-for`` was only removed, the scheduled exit stays."""
     runs_differently = (old.run_for_ns, old.exit_codes) != (new.run_for_ns, new.exit_codes)
     return old.crashes != new.crashes or (new.run_for_ns is not None and runs_differently)
 
 
+# Indexed by the call constants of pod_state.py.
 _CALLS: tuple[Callable[[PodWorker, Call], None], ...] = (
-    mounting.mount, starting.sync_pod, running.stop_container, PodWorker._timer, running.schedule_probe, running.schedule_ready,
+    mounting.mount, starting.sync_pod, running.stop_container, PodWorker._set_timer, running.schedule_probe, running.schedule_ready,
     PodWorker._record, PodWorker._abort_sync, PodWorker._teardown, PodWorker._delete, PodWorker._forget,
 )  # fmt: skip

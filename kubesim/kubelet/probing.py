@@ -1,13 +1,13 @@
-"""Startup, readiness and liveness probes, a part of the Pod state machine.
+"""Startup, readiness and liveness probes, a part of the Pod state machine. The functions append their actions to ``calls``.
 
-A container is probed ``initialDelaySeconds`` after its start, and then once per period. The model gives each result together with the time
-until which it holds. Once a result has reached its threshold, probing stops until that time, so a Pod whose probes always succeed costs
-nothing. Unlike upstream, the first probe has no random delay.
+A container is probed ``initialDelaySeconds`` after its start, and then once per period. The model that simulates containers gives each
+result together with the time until which it is valid. Once a result has reached its threshold, probing is suspended until that time, so a
+Pod whose probes always succeed costs nothing. Unlike upstream, the first probe has no random delay.
 
 Upstream: pkg/kubelet/prober/worker.go.
 """
 
-from kubesim.kubelet import closing
+from kubesim.kubelet import termination
 from kubesim.kubelet.facts import LIVENESS, PROBE_NAMES, READINESS, SIDECAR, STARTUP, ContainerFacts
 from kubesim.kubelet.pod_state import ASK_PROBE, RECORD, Call, Container, Event, PodState, Probe
 
@@ -21,12 +21,13 @@ def begin(container: Container, now_ns: int, calls: list[Call]) -> None:
         _after_startup(container, now_ns, calls)
 
 
-def resume(container: Container, now_ns: int, calls: list[Call]) -> None:
-    """Probe a container that was running already; it keeps its readiness until a probe decides otherwise."""
+def take_over(container: Container, now_ns: int, calls: list[Call]) -> None:
+    """Start probing a container that was running before this kubelet. It keeps its readiness until a probe changes it."""
     if not container.started:
         begin(container, now_ns, calls)
         return
-    container.probes, was_ready = [None, None, None], container.ready
+    was_ready = container.ready
+    container.probes = [None, None, None]
     _after_startup(container, now_ns, calls)
     container.ready = was_ready
 
@@ -47,7 +48,7 @@ def _start_probe(container: Container, kind: int, now_ns: int, calls: list[Call]
     calls.append((ASK_PROBE, container.facts.index, container.attempt, kind, base_ns))
 
 
-def answer(state: PodState, container: Container, event: Event, now_ns: int, calls: list[Call]) -> None:
+def handle_result(state: PodState, container: Container, event: Event, now_ns: int, calls: list[Call]) -> None:
     """Count a probe's result, act if it reaches its threshold, and schedule the next probe that could change anything."""
     _, index, _, kind, success, message, until_ns = event
     probe = container.probes[kind] if container.probes is not None else None
@@ -57,25 +58,25 @@ def answer(state: PodState, container: Container, event: Event, now_ns: int, cal
     probe.last = success
     if not success:
         calls.append((RECORD, "Warning", "Unhealthy", f"{PROBE_NAMES[kind]} probe failed: {message}", index))
-    needed = probe.facts.success_threshold if success else probe.facts.failure_threshold
-    if probe.count >= needed and success != probe.settled:
-        probe.settled = success
-        if _act(state, container, kind, success, now_ns, calls):
+    threshold = probe.facts.success_threshold if success else probe.facts.failure_threshold
+    if probe.count >= threshold and success != probe.confirmed:
+        probe.confirmed = success
+        if _apply_result(state, container, kind, success, now_ns, calls):
             return
-    if probe.count >= needed and until_ns is None:
-        probe.asleep = True
+    if probe.count >= threshold and until_ns is None:
+        probe.is_suspended = True
         return
-    wanted_ns = until_ns if probe.count >= needed and until_ns is not None else now_ns + 1
-    calls.append((ASK_PROBE, index, container.attempt, kind, _tick(probe, max(wanted_ns, now_ns + 1))))
+    wanted_ns = until_ns if probe.count >= threshold and until_ns is not None else now_ns + 1
+    calls.append((ASK_PROBE, index, container.attempt, kind, _next_probe_ns(probe, max(wanted_ns, now_ns + 1))))
 
 
-def _tick(probe: Probe, time_ns: int) -> int:
+def _next_probe_ns(probe: Probe, time_ns: int) -> int:
     """The first scheduled probe time, ``base_ns + k * period``, at or after a time."""
     period_ns = probe.facts.period_ns
     return probe.base_ns + -(-(time_ns - probe.base_ns) // period_ns) * period_ns
 
 
-def _act(state: PodState, container: Container, kind: int, success: bool, now_ns: int, calls: list[Call]) -> bool:
+def _apply_result(state: PodState, container: Container, kind: int, success: bool, now_ns: int, calls: list[Call]) -> bool:
     """Act on a result that has reached its threshold. Returns whether this probe is finished."""
     probes = container.probes
     assert probes is not None
@@ -92,20 +93,20 @@ def _act(state: PodState, container: Container, kind: int, success: bool, now_ns
     name = PROBE_NAMES[kind].lower()
     grace_ns = state.facts.grace_ns if facts.grace_ns is None else facts.grace_ns
     container.probes = None
-    closing.stop(container, grace_ns, _why_killed(container.facts, name), calls)
+    termination.stop_container(container, grace_ns, _killing_message(container.facts, name), calls)
     return True
 
 
-def _why_killed(facts: ContainerFacts, probe: str) -> str:
-    """The message of the Killing Event. Only that of a regular container says whether it will be restarted."""
+def _killing_message(facts: ContainerFacts, probe: str) -> str:
+    """Return the message of the Killing Event. For a sidecar it does not say whether the container will be restarted."""
     if facts.kind == SIDECAR:
         return f"Init container {facts.name} failed {probe} probe"
     return f"Container {facts.name} failed {probe} probe{'' if facts.restart == 'Never' else ', will be restarted'}"
 
 
-def wake(container: Container, now_ns: int, calls: list[Call]) -> None:
+def resume_suspended(container: Container, now_ns: int, calls: list[Call]) -> None:
     """Resume the suspended probes at their next scheduled time, because the container's behaviour may have changed."""
     for kind, probe in enumerate(container.probes or ()):
-        if probe is not None and probe.asleep:
-            probe.asleep = False
-            calls.append((ASK_PROBE, container.facts.index, container.attempt, kind, _tick(probe, now_ns)))
+        if probe is not None and probe.is_suspended:
+            probe.is_suspended = False
+            calls.append((ASK_PROBE, container.facts.index, container.attempt, kind, _next_probe_ns(probe, now_ns)))

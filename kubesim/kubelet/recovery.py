@@ -1,4 +1,7 @@
-"""Rebuild the state of a Pod's machine from the status that another kubelet reported: the inverse of ``status.render``."""
+"""Rebuilds a ``PodState`` from the status that another kubelet has reported. This is the inverse of ``status.render``.
+
+A kubelet uses it to adopt the Pods that already run on its node, for example after a dump of a real cluster was restored.
+"""
 
 from functools import lru_cache
 
@@ -11,52 +14,55 @@ from kubesim.types import Object
 
 STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
 OWN_CONDITIONS = (status.READY_TO_START, status.INITIALIZED, status.READY, status.CONTAINERS_READY, status.ALL_RESTARTING)
-DOUBLINGS_MAX = 5
+DOUBLINGS_MAX = 5  # enough for the restart back-off to reach its maximum
 _time_ns = lru_cache(4096)(parse_time)
 
 
-def recover(state: PodState, pod: Object, now_ns: int, is_held: bool) -> None:
-    """Fill a new state. The containers of a held Pod that do not run are not tried again."""
+def recover(state: PodState, pod: Object, now_ns: int, is_frozen: bool) -> None:
+    """Fill a new ``state`` from the Pod's status. With ``is_frozen``, containers that are not running are never retried."""
     reported = pod["status"]
     state.phase = reported.get("phase", state.phase)
     state.started = reported.get("startTime") or pod["metadata"]["creationTimestamp"]
     state.started_ns = _time_ns(state.started)
     state.ip = reported.get("podIP", "")
     statuses = {each["name"]: each for name in STATUS_LISTS for each in reported.get(name, ())}
+    # In a Running Pod without container statuses, assume that the regular containers run and are ready.
     assumed = {"state": {"running": {}}, "ready": True} if state.phase == RUN and not statuses else {}
     for container in state.containers:
-        _recover_container(container, statuses.get(container.facts.name, assumed if container.facts.kind == APP else {}), now_ns)
-        if is_held and container.status != RUNNING:
-            container.past().due_ns = NEVER_NS
+        default = assumed if container.facts.kind == APP else {}
+        _recover_container(container, statuses.get(container.facts.name, default), now_ns)
+        if is_frozen and container.status != RUNNING:
+            container.ensure_history().due_ns = NEVER_NS
     state.mounted = state.sandbox = bool(state.ip) or any(each.attempt for each in state.containers)
     conditions = {each["type"]: each for each in reported.get("conditions", ())}
     state.initialized |= state.phase == RUN or conditions.get(status.INITIALIZED, {}).get("status") == "True"
     unreported = {"status": "Unknown", "lastTransitionTime": state.started}
-    own = OWN_CONDITIONS if state.facts.may_restart_all else OWN_CONDITIONS[:-1]
-    state.conditions = [{"type": name, **unreported, **conditions.get(name, {})} for name in own]
+    condition_types = OWN_CONDITIONS if state.facts.may_restart_all else OWN_CONDITIONS[:-1]
+    state.conditions = [{"type": name, **unreported, **conditions.get(name, {})} for name in condition_types]
 
 
 def _recover_container(container: Container, reported: Object, now_ns: int) -> None:
-    current, last = reported.get("state", {}), reported.get("lastState", {}).get("terminated")
+    current = reported.get("state", {})
+    last = reported.get("lastState", {}).get("terminated")
     container.restarts = reported.get("restartCount", 0)
     container.ready = reported.get("ready", False)
     container.started = reported.get("started", "running" in current)
     container.container_id, container.image_id = reported.get("containerID", ""), reported.get("imageID", "")
-    run = current.get("running", current.get("terminated", last))
-    if run is not None:
+    last_run = current.get("running", current.get("terminated", last))
+    if last_run is not None:
         container.attempt = container.restarts + 1
-        container.started_ns = _time_ns(run["startedAt"]) if run.get("startedAt") else now_ns
+        container.started_ns = _time_ns(last_run["startedAt"]) if last_run.get("startedAt") else now_ns
     if last is not None or container.restarts:
-        container.past().last = last
+        container.ensure_history().last = last
     if "running" in current:
         container.status = RUNNING
         return
     if "terminated" in current:
         container.status = EXITED
     elif waiting := current.get("waiting"):
-        container.past().reason, container.past().message = waiting.get("reason", ""), waiting.get("message", "")
-    if run is not None:
-        _recover_exit(container.past(), run, container.restarts, now_ns)
+        container.ensure_history().reason, container.ensure_history().message = waiting.get("reason", ""), waiting.get("message", "")
+    if last_run is not None:
+        _recover_exit(container.ensure_history(), last_run, container.restarts, now_ns)
 
 
 def _recover_exit(history: History, ended: Object, restarts: int, now_ns: int) -> None:

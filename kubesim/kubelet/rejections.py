@@ -1,4 +1,7 @@
-"""Detect a controller that creates Pods as fast as a kubelet rejects them, as it does when a template names a node that is too small."""
+"""Detects a controller that creates Pods as fast as a kubelet rejects them, as when its template names a node that is too small.
+
+Such a loop never ends, so the simulation is stopped with a diagnosis instead of running forever.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -10,18 +13,19 @@ from kubesim.kernel.loop import Kernel
 from kubesim.types import Object
 
 OWNERS_MAX = 4096
-WITHOUT_BACKOFF = ("ReplicaSet", "ReplicationController", "StatefulSet")
+WITHOUT_BACKOFF = ("ReplicaSet", "ReplicationController", "StatefulSet")  # their controllers replace a failed Pod without delay
 
 
 class Rejections:
-    """Counts the rejected Pods of each controller while a run is ``limited``."""
+    """Records why each controller's Pods were rejected, and counts the rejections inside a ``limited`` block."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._limit = 0
-        self._counts: Counter[str] = Counter()
+        self._counts: Counter[str] = Counter()  # by the controller's uid
         self.diagnosis = ""
-        self.latest: dict[str, str] = {}  # the reason by controller; some controllers delete a rejected Pod at once
+        # The latest reason by controller. It is kept here because some controllers delete a rejected Pod at once.
+        self.latest: dict[str, str] = {}
 
     @contextmanager
     def limited(self, limit: int) -> Iterator[None]:
@@ -34,8 +38,11 @@ class Rejections:
             self._counts.clear()
             self.diagnosis = ""
 
-    def count(self, pod: Object, reason: str, is_freeing: Callable[[], bool]) -> None:
-        """Count a rejection. The loop may still end by itself while the node ``is_freeing`` the resources of other Pods."""
+    def count(self, pod: Object, reason: str, has_terminating_pods: Callable[[], bool]) -> None:
+        """Count a rejection, and stop the simulation if the Pod's controller has reached the limit.
+
+        It is not stopped while the node has terminating Pods, because the resources that they free may end the loop.
+        """
         owner = controller_of(pod)
         if owner is None:
             return
@@ -46,7 +53,7 @@ class Rejections:
             return
         self._counts[owner["uid"]] += 1
         count = self._counts[owner["uid"]]
-        if count % self._limit == 0 and not is_freeing():
+        if count % self._limit == 0 and not has_terminating_pods():
             self._limit = 0
             node = pod["spec"]["nodeName"]
             self.diagnosis = f"{name} creates Pods without end: the kubelet of {node} has rejected {count} of them ({reason})"

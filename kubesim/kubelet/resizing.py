@@ -1,7 +1,7 @@
 """In-place resize of a running Pod. The node first allocates the new resources, and then the containers apply them.
 
-While they do not fit, the Pod keeps its old resources and has the condition PodResizePending. The node retries whenever a Pod frees
-resources. The containers apply an allocation within one relist, or restart if their ``resizePolicy`` requires it.
+While the new resources do not fit, the Pod keeps its old ones and has the condition PodResizePending. The node retries whenever a Pod frees
+resources. The containers apply an allocation within one PLEG relist period, or restart if their ``resizePolicy`` requires it.
 
 Upstream: pkg/kubelet/allocation/allocation_manager.go, pkg/kubelet/events/event.go, kuberuntime_manager.go (computePodResizeAction).
 """
@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 
 from kubesim.kernel.time import SECOND, format_time
-from kubesim.kubelet.admission import room_refusal
+from kubesim.kubelet.admission import check_resources
 from kubesim.kubelet.facts import EPHEMERAL, ContainerFacts, TemplateFacts
 from kubesim.kubelet.pod_state import RUNNING, UPDATE
 from kubesim.kubelet.restart_rules import must_restart
@@ -29,10 +29,10 @@ def is_resize(old: TemplateFacts, new: TemplateFacts) -> bool:
     return any(_resources(before) != _resources(after) for before, after in zip(old.containers, new.containers))
 
 
-def facts_of(worker: PodContext, spec: Object) -> TemplateFacts:
-    """Parse a running Pod's changed spec. New resources take effect only once the node has allocated them."""
-    known = [each.name for each in worker.state.facts.containers if each.kind == EPHEMERAL]
-    facts = worker.node.kubelets.facts.of(spec, known)
+def effective_spec(worker: PodContext, spec: Object) -> TemplateFacts:
+    """Parse a running Pod's changed spec, and return the spec that is in effect. New resources apply only once they are allocated."""
+    ephemeral_names = [each.name for each in worker.state.facts.containers if each.kind == EPHEMERAL]
+    facts = worker.node.kubelets.spec_cache.of(spec, ephemeral_names)
     if worker.taken is None:
         return facts
     if is_resize(worker.taken, facts):
@@ -42,16 +42,16 @@ def facts_of(worker: PodContext, spec: Object) -> TemplateFacts:
 
 
 def allocate(worker: PodContext, wanted: TemplateFacts) -> TemplateFacts:
-    """Allocate the requested resources if they fit, or else defer the resize. Returns the facts that are in effect afterwards."""
-    node, taken = worker.node, worker.taken
-    assert taken is not None
-    node.resources.give_back(taken)
-    refusal = room_refusal(wanted, node.resources)
-    if refusal is not None:
-        node.resources.take(taken)
-        _defer(worker, wanted, *refusal)
-        return _with_resources(wanted, taken)
-    node.resources.take(wanted)
+    """Allocate the requested resources if they fit, or else defer the resize. Return the parsed spec that is in effect afterwards."""
+    node, current = worker.node, worker.taken
+    assert current is not None
+    node.resources.release(current)
+    rejection = check_resources(wanted, node.resources)
+    if rejection is not None:
+        node.resources.allocate(current)
+        _defer(worker, wanted, *rejection)
+        return _with_resources(wanted, current)
+    node.resources.allocate(wanted)
     worker.taken = wanted
     node.resizes.pop(worker.uid, None)
     generation = worker.pod["metadata"].get("generation", 0)
@@ -59,7 +59,7 @@ def allocate(worker: PodContext, wanted: TemplateFacts) -> TemplateFacts:
     worker.state.dirty = True
     worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", None)
     node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
-    return _with_resources(wanted, taken, are_allocated=True)
+    return _with_resources(wanted, current, are_allocated=True)
 
 
 def revert(worker: PodContext) -> None:
@@ -69,29 +69,29 @@ def revert(worker: PodContext) -> None:
         worker.state.dirty = True
 
 
-def look_again(node: PodHost) -> None:
+def retry_deferred_resizes(node: PodHost) -> None:
     """Retry the deferred resizes: by priority, then by QoS class, then the longest waiting first."""
-    for uid, worker in sorted(node.resizes.items(), key=lambda item: _importance(item[1])):
+    for uid, worker in sorted(node.resizes.items(), key=lambda item: _retry_order(item[1])):
         if uid in node.resizes and not worker.state.closing:
-            worker.handle((UPDATE, worker.pod, facts_of(worker, worker.pod["spec"])))
+            worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
 
 
-def _importance(worker: PodContext) -> tuple[Any, ...]:
+def _retry_order(worker: PodContext) -> tuple[Any, ...]:
     spec = worker.pod["spec"]
     since = worker.state.resizes[PENDING]["lastTransitionTime"]
     return -(spec.get("priority") or 0), QOS_ORDER.index(worker.state.facts.qos), since
 
 
-def _defer(worker: PodContext, wanted: TemplateFacts, reason: str, why: str) -> None:
+def _defer(worker: PodContext, wanted: TemplateFacts, reason: str, message: str) -> None:
     generation = worker.pod["metadata"].get("generation", 0)
-    known = worker.state.resizes.get(PENDING)
+    previous = worker.state.resizes.get(PENDING)
     worker.node.resizes[worker.uid] = worker
-    if known is not None and (known["message"], known["observedGeneration"]) == (why, generation):
+    if previous is not None and (previous["message"], previous["observedGeneration"]) == (message, generation):
         return
-    worker.state.resizes = {**worker.state.resizes, PENDING: _condition(worker, PENDING, "Deferred", why)}
+    worker.state.resizes = {**worker.state.resizes, PENDING: _condition(worker, PENDING, "Deferred", message)}
     worker.state.dirty = True
-    if known is None or known["observedGeneration"] != generation:
-        worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, why)}", None)
+    if previous is None or previous["observedGeneration"] != generation:
+        worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, message)}", None)
 
 
 def _complete(worker: PodContext, wanted: TemplateFacts, generation: int) -> None:
@@ -105,13 +105,13 @@ def _complete(worker: PodContext, wanted: TemplateFacts, generation: int) -> Non
     state.resizes = {type_: each for type_, each in state.resizes.items() if type_ != IN_PROGRESS}
     state.dirty = True
     worker.record("Normal", "ResizeCompleted", f"Pod resize completed: {_summary(wanted, generation)}", None)
-    worker.handle((UPDATE, worker.pod, facts_of(worker, worker.pod["spec"])))
+    worker.handle((UPDATE, worker.pod, effective_spec(worker, worker.pod["spec"])))
 
 
 def _condition(worker: PodContext, type_: str, reason: str, message: str) -> Object:
     now = format_time(worker.node.kernel.now_ns)
-    known = worker.state.resizes.get(type_)
-    since = now if known is None or known.get("reason", "") != reason else known["lastTransitionTime"]
+    previous = worker.state.resizes.get(type_)
+    since = now if previous is None or previous.get("reason", "") != reason else previous["lastTransitionTime"]
     generation = worker.pod["metadata"].get("generation", 0)
     condition = {"type": type_, "observedGeneration": generation, "status": "True", "lastProbeTime": now, "lastTransitionTime": since}
     return condition | ({"reason": reason} if reason else {}) | ({"message": message} if message else {})
@@ -122,20 +122,20 @@ def _resources(facts: ContainerFacts) -> Object:
     return resources
 
 
-def _with_resources(wanted: TemplateFacts, taken: TemplateFacts, are_allocated: bool = False) -> TemplateFacts:
-    """The facts of a new spec whose containers still report the resources of ``taken``.
+def _with_resources(wanted: TemplateFacts, current: TemplateFacts, are_allocated: bool = False) -> TemplateFacts:
+    """Return the spec ``wanted``, changed so that its container statuses still report the resources of the old spec ``current``.
 
-    With ``are_allocated``, only the actual resources in the status are the old ones.
+    If the new resources ``are_allocated``, a status reports them as ``allocatedResources``, and only its ``resources`` are the old ones.
     """
     spec = dict(wanted.spec)
     if not are_allocated:
-        had = {each.name: each.spec.get("resources") for each in taken.containers}
-        for part in ("initContainers", "containers"):
-            if part in spec:
-                spec[part] = [{**each, "resources": had[each["name"]] or {}} for each in spec[part]]
+        old_resources = {each.name: each.spec.get("resources") for each in current.containers}
+        for field in ("initContainers", "containers"):
+            if field in spec:
+                spec[field] = [{**each, "resources": old_resources[each["name"]] or {}} for each in spec[field]]
     facts = TemplateFacts(spec, [each.name for each in wanted.containers])
     if are_allocated:
-        for container, before in zip(facts.containers, taken.containers):
+        for container, before in zip(facts.containers, current.containers):
             if not must_restart(before, container) and "resources" in before.running:
                 container.running["resources"] = before.running["resources"]
     return facts
@@ -144,7 +144,7 @@ def _with_resources(wanted: TemplateFacts, taken: TemplateFacts, are_allocated: 
 def _summary(facts: TemplateFacts, generation: int, error: str = "") -> str:
     """The JSON summary of a Pod in the messages of resize Events."""
     spec = facts.spec
-    summary: Object = {part: list(_allocations(spec[part])) for part in ("initContainers", "containers") if spec.get(part)}
+    summary: Object = {field: list(_allocations(spec[field])) for field in ("initContainers", "containers") if spec.get(field)}
     summary["generation"] = generation
     if error:
         summary["error"] = error
@@ -154,5 +154,5 @@ def _summary(facts: TemplateFacts, generation: int, error: str = "") -> str:
 def _allocations(containers: list[Object]) -> Iterator[Object]:
     for container in containers:
         resources = container.get("resources") or {}
-        amounts = {part: dict(sorted(resources[part].items())) for part in ("limits", "requests") if resources.get(part)}
+        amounts = {field: dict(sorted(resources[field].items())) for field in ("limits", "requests") if resources.get(field)}
         yield {"name": container["name"], "resources": amounts}

@@ -6,7 +6,7 @@ sandbox, beginning with the init containers, without back-off.
 Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container/helpers.go, kuberuntime_manager.go (getContainersToReset).
 """
 
-from kubesim.kubelet import closing
+from kubesim.kubelet import termination
 from kubesim.kubelet.facts import EPHEMERAL, RESTART_ALL, ContainerFacts
 from kubesim.kubelet.pod_state import RUNNING, WAITING, Call, Container, PodState
 
@@ -14,33 +14,37 @@ REASON = "RestartingAllContainers"
 MESSAGE = "The container is removed because RestartAllContainers in place"
 
 
-def restarts(container: Container) -> bool:
+def should_restart(container: Container) -> bool:
     """Whether a container that has ended is to be started again."""
     history = container.history
     assert history is not None
     policy = container.facts.restart
-    return history.force or policy == "Always" or (policy == "OnFailure" and history.exit_code != 0) or bool(action(container))
+    by_policy = policy == "Always" or (policy == "OnFailure" and history.exit_code != 0)
+    return history.force_restart or by_policy or bool(matching_action(container))
 
 
-def action(container: Container) -> str:
+def matching_action(container: Container) -> str:
     """The action of the first rule that matches the container's last exit code; "" if none does."""
     history = container.history
     assert history is not None
     return next((rule.action for rule in container.facts.rules if (history.exit_code in rule.codes) == rule.is_in), "")
 
 
-def begins_anew(container: Container) -> bool:
+def triggers_restart_all(container: Container) -> bool:
     """Whether this container's exit triggers RestartAllContainers."""
-    return action(container) == RESTART_ALL
+    return matching_action(container) == RESTART_ALL
 
 
-def cleared(state: PodState, calls: list[Call]) -> bool:
-    """Advance RestartAllContainers: kill the running containers, or reset all of them once none runs. Returns whether they are reset."""
+def advance_restart_all(state: PodState, calls: list[Call]) -> bool:
+    """Advance RestartAllContainers: kill the running containers, or reset all containers once none is running.
+
+    Return True once they are reset. The requests to stop containers are appended to ``calls``, for the Pod worker to carry out.
+    """
     containers = [each for each in state.containers if each.facts.kind != EPHEMERAL]
     running = [each for each in containers if each.status == RUNNING]
     for container in running:
-        if not container.past().stopping:
-            closing.stop(container, 0, "killing", calls)
+        if not container.ensure_history().stopping:
+            termination.stop_container(container, 0, "killing", calls)
     if running:
         return False
     for container in containers:
@@ -52,9 +56,9 @@ def cleared(state: PodState, calls: list[Call]) -> bool:
 
 
 def _reset(container: Container) -> None:
-    history = container.past()
-    history.due_ns = history.flip_ns = 0
-    history.force = True  # this is no failure, so the back-off does not grow
+    history = container.ensure_history()
+    history.due_ns = history.show_backoff_ns = 0
+    history.force_restart = True  # this is no failure, so the back-off does not grow
     if container.status != WAITING:
         container.status = WAITING
         container.restarts += 1
@@ -70,7 +74,7 @@ def must_restart(old: ContainerFacts, new: ContainerFacts) -> bool:
         return False
     policies = {each["resourceName"]: each["restartPolicy"] for each in new.spec.get("resizePolicy") or ()}
     return any(
-        policies.get(name) == "RestartContainer" and (before.get(part) or {}).get(name) != (after.get(part) or {}).get(name)
-        for part in ("requests", "limits")
+        policies.get(name) == "RestartContainer" and (before.get(field) or {}).get(name) != (after.get(field) or {}).get(name)
+        for field in ("requests", "limits")
         for name in ("cpu", "memory")
     )

@@ -12,7 +12,7 @@ from kubesim.kubelet.pod_state import KILL
 
 CRITICAL_PRIORITY = 2_000_000_000
 MESSAGE = "Pod was terminated in response to imminent node shutdown."
-REFUSAL = ("NodeShutdown", "Pod was rejected as the node is shutting down.")
+SHUTDOWN_REJECTION = ("NodeShutdown", "Pod was rejected as the node is shutting down.")
 Period = tuple[int, int]  # (lowest priority, grace period in ns)
 
 
@@ -30,24 +30,24 @@ def group_of(periods: Sequence[Period], priority: int) -> int:
 
 
 class Shutdown:
-    """A shutdown in progress. It is over when ``agent.alive`` is False."""
+    """The graceful shutdown of one node, which begins when this object is created and ends when the node powers off."""
 
     def __init__(self, agent: Node, periods: Sequence[Period]) -> None:
         self.agent = agent
         self._periods = periods
-        self._group = -1
-        self._remaining: list[Worker] = []
+        self._group = -1  # the index in ``periods`` of the priority group that is terminating
+        self._remaining: list[Worker] = []  # the Pods of that group that have not terminated yet
         self._timer = 0
         agent.event("Normal", "NodeShutdown", "Shutdown manager detected shutdown event")
         now = format_time(agent.kernel.now_ns)
-        text = {"reason": "KubeletNotReady", "message": "node is shutting down"}
-        ready = {"type": "Ready", "status": "False", "lastHeartbeatTime": now, "lastTransitionTime": now, **text}
+        explanation = {"reason": "KubeletNotReady", "message": "node is shutting down"}
+        ready = {"type": "Ready", "status": "False", "lastHeartbeatTime": now, "lastTransitionTime": now, **explanation}
         agent.event("Normal", "NodeNotReady", f"Node {agent.name} status is now: NodeNotReady")
         if agent.connected:
             agent.write_conditions({"Ready": ready})
-        self._next()
+        self._terminate_next_group()
 
-    def _next(self) -> None:
+    def _terminate_next_group(self) -> None:
         """Terminate the Pods of the next group, or power off after the last."""
         agent = self.agent
         if not agent.alive:
@@ -55,27 +55,28 @@ class Shutdown:
         agent.kernel.cancel(self._timer)
         while self._group < len(self._periods) - 1:
             self._group += 1
-            grace_ns = self._periods[self._group][1]
-            self._remaining = [worker for worker in agent.workers.values() if not worker.state.done and self._index(worker) == self._group]
+            _, grace_ns = self._periods[self._group]
+            live_workers = (worker for worker in agent.workers.values() if not worker.state.done)
+            self._remaining = [worker for worker in live_workers if self._group_of_pod(worker) == self._group]
             if self._remaining:
-                self._timer = agent.kernel.after(grace_ns, self._next)
+                self._timer = agent.kernel.after(grace_ns, self._terminate_next_group)
                 for worker in list(self._remaining):
-                    own_ns = min(worker.state.facts.grace_ns, grace_ns)
-                    worker.handle((KILL, "Terminated", MESSAGE, own_ns // SECOND * SECOND, MESSAGE))
+                    pod_grace_ns = min(worker.state.facts.grace_ns, grace_ns)
+                    worker.handle((KILL, "Terminated", MESSAGE, pod_grace_ns // SECOND * SECOND, MESSAGE))
                 return
         self._timer = agent.kernel.after(0, agent.fail)
 
     def cancel(self) -> None:
-        """Cancel the next step, so that a node that has lost power and booted is not shut down."""
+        """Cancel the pending timer, so that it cannot affect the node after a power loss and a reboot."""
         self.agent.kernel.cancel(self._timer)
 
-    def _index(self, worker: Worker) -> int:
+    def _group_of_pod(self, worker: Worker) -> int:
         return group_of(self._periods, worker.pod["spec"].get("priority") or 0)
 
-    def torn_down(self, worker: Worker) -> None:
-        """Note that a Pod has terminated. After the last of its group, the next group follows."""
+    def on_pod_terminated(self, worker: Worker) -> None:
+        """Handle a Pod's termination. After the last Pod of a priority group, start on the next group."""
         if worker in self._remaining:
             self._remaining.remove(worker)
             if not self._remaining:
                 self.cancel()
-                self._timer = self.agent.kernel.soon(self._next)
+                self._timer = self.agent.kernel.soon(self._terminate_next_group)

@@ -40,9 +40,9 @@ def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
     digest = blake2b(f"{node_name}/{metadata}/{pod['spec']}".encode(), digest_size=16).hexdigest()
     annotations = {**(metadata.get("annotations") or {}), HASH: digest, SEEN: format_time(now_ns), SOURCE: "file"}
     spec = {**pod["spec"], "nodeName": node_name, "tolerations": [*(pod["spec"].get("tolerations") or ()), TOLERATION]}
-    known = {key: metadata[key] for key in ("labels", "finalizers") if key in metadata}
+    copied = {key: metadata[key] for key in ("labels", "finalizers") if key in metadata}
     name, namespace = f"{metadata['name']}-{node_name}", metadata.get("namespace") or "default"
-    full = {**known, "name": name, "namespace": namespace, "uid": digest, "annotations": annotations}
+    full = {**copied, "name": name, "namespace": namespace, "uid": digest, "annotations": annotations}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": full, "spec": default_pod_spec(spec)}
 
 
@@ -62,9 +62,9 @@ class StaticPodWorker(PodWorker):
     def __init__(self, node: PodHost, pod: Object, facts: Any, behaviour: PodBehaviour, mirrors: dict[str, "StaticPodWorker"]) -> None:
         super().__init__(node, pod, facts, behaviour)
         self.is_static = True
-        self.source = pod
-        self.mirrors = mirrors  # the node's index by mirror uid
-        self.api_uid = ""
+        self.source = pod  # the static Pod from the manifest
+        self.mirrors = mirrors  # the node's static Pod workers, by the uid of their mirror Pods
+        self.api_uid = ""  # the uid of the mirror Pod; empty while there is none
 
     def write(self) -> None:
         """Write the status to the mirror Pod, or create that if it does not exist."""
@@ -79,9 +79,9 @@ class StaticPodWorker(PodWorker):
             return
         self.in_flight = True
         body = mirror_of(self.source, self.node.node)
-        self.node.link.send(Request("create", "pods", self.namespace, self.name, body, user=self.node.user), self._mirrored)
+        self.node.link.send(Request("create", "pods", self.namespace, self.name, body, user=self.node.user), self._on_mirror_created)
 
-    def _mirrored(self, outcome: Any) -> None:
+    def _on_mirror_created(self, outcome: Any) -> None:
         self.in_flight = False
         if not isinstance(outcome, ApiError):
             self.take_mirror(outcome)
@@ -130,7 +130,7 @@ class StaticPodWorker(PodWorker):
         """Stop the Pod because its manifest was removed. The mirror Pod is deleted afterwards."""
         self.handle((GONE,))
 
-    def forgotten(self) -> None:
+    def on_forgotten(self) -> None:
         """Delete the mirror Pod, once all containers have stopped."""
         if self.api_uid and self.node.connected:
             self.mirrors.pop(self.api_uid, None)

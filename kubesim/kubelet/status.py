@@ -13,7 +13,7 @@ from functools import lru_cache
 from kubesim.api.memo import make_room
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.facts import APP, EPHEMERAL, INIT
-from kubesim.kubelet.pod_machine import terminated
+from kubesim.kubelet.pod_machine import terminated_state
 from kubesim.kubelet.pod_state import EXITED, PENDING, RUN, RUNNING, WAITING, Container, PodState
 from kubesim.types import Object
 
@@ -21,11 +21,13 @@ READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED = (
     "PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled",
 )  # fmt: skip
 DISRUPTION, ALL_RESTARTING = "DisruptionTarget", "AllContainersRestarting"
-OWN = frozenset((
+# The condition types that the kubelet writes itself.
+KUBELET_CONDITIONS = frozenset((
     READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED, ALL_RESTARTING, "PodResizePending", "PodResizeInProgress",
 ))  # fmt: skip
-NEW, UP = "new", "up"  # the two common stages, which have cached statuses: nothing has run yet, and all is ready
-MEMO_MAX = 512
+# The two common stages of a Pod, for which parts of the status are cached: no container has started yet, and all containers are ready.
+NOT_STARTED, ALL_READY = "new", "up"
+CACHE_SIZE_MAX = 512
 
 
 class Host:
@@ -43,14 +45,14 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
     state.dirty = False
     now = format_time(now_ns)
     if state.rejected:
-        return _rejected(state, pod)
-    step = _step(state)
-    if step == UP:
+        return _rejected_status(state, pod)
+    stage = _common_stage(state)
+    if stage == ALL_READY:
         state.phase = RUN
-    elif step != NEW and not state.done:
-        state.phase = RUN if _runs(state) else PENDING
+    elif stage != NOT_STARTED and not state.done:
+        state.phase = RUN if _is_running(state) else PENDING
     status: Object = {"observedGeneration": state.generation, "phase": state.phase}
-    status["conditions"] = _conditions(state, pod, step, now)
+    status["conditions"] = _conditions(state, pod, stage, now)
     if state.reason:
         status["message"] = state.message
         status["reason"] = state.reason
@@ -60,39 +62,41 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
         status["podIP"] = state.ip
         status["podIPs"] = [{"ip": state.ip}]
     status["startTime"] = state.started
-    if step == NEW:
+    if stage == NOT_STARTED:
         if state.facts.has_init:
             status["initContainerStatuses"] = state.facts.init_creating_status
         status["containerStatuses"] = state.facts.creating_status
     else:
         _add_containers(state, status)
-    status["qosClass"] = (pod.get("status") or status).get("qosClass", state.facts.qos)  # immutable, even if a dump was edited
+    # qosClass is immutable, so a stored value wins even if it contradicts the spec, as it may in an edited cluster dump.
+    status["qosClass"] = (pod.get("status") or status).get("qosClass", state.facts.qos)
     if "resourceClaims" in state.facts.spec:  # another controller owns this field (mergePodStatus in status_manager.go)
-        noted = (pod.get("status") or {}).get("resourceClaimStatuses")
-        if noted:
-            status["resourceClaimStatuses"] = noted
+        claim_statuses = (pod.get("status") or {}).get("resourceClaimStatuses")
+        if claim_statuses:
+            status["resourceClaimStatuses"] = claim_statuses
     return status
 
 
-def _rejected(state: PodState, pod: Object) -> Object:
+def _rejected_status(state: PodState, pod: Object) -> Object:
     return {
         "observedGeneration": state.generation, "phase": state.phase, "conditions": (pod.get("status") or {}).get("conditions") or [],
         "message": state.message, "reason": state.reason, "startTime": state.started, "qosClass": state.facts.qos,
     }  # fmt: skip
 
 
-def _step(state: PodState) -> str:
-    """NEW or UP if the Pod is in one of these stages, and otherwise ""."""
+def _common_stage(state: PodState) -> str:
+    """Return ``NOT_STARTED`` or ``ALL_READY`` if the Pod is in one of these stages, and otherwise ""."""
     if state.done:
         return ""
     for container in state.containers:
         is_untouched = not container.attempt and container.history is None
-        if not (container.ready if state.sandbox else is_untouched):
+        fits_stage = container.ready if state.sandbox else is_untouched
+        if not fits_stage:
             return ""
-    return UP if state.sandbox else NEW
+    return ALL_READY if state.sandbox else NOT_STARTED
 
 
-def _runs(state: PodState) -> bool:
+def _is_running(state: PodState) -> bool:
     """Whether the phase is Running: every regular container has started once, and no new sandbox is being initialized (getPhase)."""
     if not all(each.attempt for each in state.containers if each.facts.kind == APP):
         return False
@@ -101,51 +105,53 @@ def _runs(state: PodState) -> bool:
     )
 
 
-def _conditions(state: PodState, pod: Object, step: str, now: str) -> list[Object]:
+def _conditions(state: PodState, pod: Object, stage: str, now: str) -> list[Object]:
     """All conditions, in order: those of other components, the kubelet's four, PodScheduled, and AllContainersRestarting if it applies."""
-    known = (pod.get("status") or {}).get("conditions") or ()
-    if step and state.facts.is_plain and not state.disruption and not state.resizes:
-        return _cached_conditions(state, known, step, now)
-    state.conditions = _own_conditions(state, pod, now)
-    return _joined(state, known, now)
+    stored = (pod.get("status") or {}).get("conditions") or ()
+    if stage and state.facts.has_cacheable_conditions and not state.disruption and not state.resizes:
+        return _cached_conditions(state, stored, stage, now)
+    state.conditions = _kubelet_conditions(state, pod, now)
+    return _merge_conditions(state, stored, now)
 
 
-def _joined(state: PodState, known: Sequence[Object], now: str) -> list[Object]:
+def _merge_conditions(state: PodState, stored: Sequence[Object], now: str) -> list[Object]:
     """Merge the kubelet's conditions with those in the stored object."""
-    others, scheduled = _split(known)
+    others, scheduled = _split_conditions(stored)
     if state.resizes and not state.done:
         others = [*others, *state.resizes.values()]
     if state.disruption:
-        others = _disrupted(state, others, now)
+        others = _with_disruption_target(state, others, now)
     if scheduled is None:
         scheduled = _condition(None, SCHEDULED, "True", "", "", state.generation, now)
     own = state.conditions or []
     return [*others, *own[:4], scheduled, *own[4:]]
 
 
-def _disrupted(state: PodState, others: Sequence[Object], now: str) -> list[Object]:
+def _with_disruption_target(state: PodState, others: Sequence[Object], now: str) -> list[Object]:
     """The conditions of other components, plus DisruptionTarget for a termination by the kubelet."""
     old = next((each for each in others if each["type"] == DISRUPTION), None)
     found = _condition(old, DISRUPTION, "True", "TerminationByKubelet", state.disruption, state.generation, now)
     return [*(each for each in others if each["type"] != DISRUPTION), found]
 
 
-def _cached_conditions(state: PodState, known: Sequence[Object], step: str, now: str) -> list[Object]:
-    """The conditions for the stage NEW or UP. Pods that reach it in the same second, from the same conditions, share the result."""
+def _cached_conditions(state: PodState, stored: Sequence[Object], stage: str, now: str) -> list[Object]:
+    """Return the conditions for a common stage. Pods that reach it in the same second, from the same conditions, share the result."""
     before = state.conditions
-    memo = state.facts.memo
-    key = (step, state.generation, now, id(before), id(known))
-    found = memo.get(key)
-    if found is None or found[0] is not before or found[1] is not known:
-        make_room(memo, MEMO_MAX)
-        state.conditions = _own_conditions(state, {}, now)
-        found = memo[key] = (before, known, state.conditions, _joined(state, known, now))
-    state.conditions = found[2]
-    conditions: list[Object] = found[3]
+    cache = state.facts.conditions_cache
+    key = (stage, state.generation, now, id(before), id(stored))
+    # An entry is (before, stored, the kubelet's new conditions, all new conditions). It keeps alive the objects whose ids are in the key.
+    entry = cache.get(key)
+    if entry is None or entry[0] is not before or entry[1] is not stored:
+        make_room(cache, CACHE_SIZE_MAX)
+        state.conditions = _kubelet_conditions(state, {}, now)
+        entry = cache[key] = (before, stored, state.conditions, _merge_conditions(state, stored, now))
+    state.conditions = entry[2]
+    conditions: list[Object] = entry[3]
     return conditions
 
 
-def _split(conditions: Sequence[Object]) -> tuple[Sequence[Object], Object | None]:
+def _split_conditions(conditions: Sequence[Object]) -> tuple[Sequence[Object], Object | None]:
+    """Return the conditions that other components own, and separately PodScheduled, if present."""
     if len(conditions) == 1 and conditions[0]["type"] == SCHEDULED:
         return (), conditions[0]
     scheduled = None
@@ -153,28 +159,29 @@ def _split(conditions: Sequence[Object]) -> tuple[Sequence[Object], Object | Non
     for condition in conditions:
         if condition["type"] == SCHEDULED:
             scheduled = condition
-        elif condition["type"] not in OWN:
+        elif condition["type"] not in KUBELET_CONDITIONS:
             others.append(condition)
     return others, scheduled
 
 
-def _own_conditions(state: PodState, pod: Object, now: str) -> list[Object]:
-    old = state.conditions or (None,) * 5
+def _kubelet_conditions(state: PodState, pod: Object, now: str) -> list[Object]:
+    """Return PodReadyToStartContainers, Initialized, Ready, ContainersReady and, if it applies, AllContainersRestarting."""
+    old = state.conditions or (None,) * 5  # the previous result, in the same order
     generation = state.generation
     ready_to_start = _condition(old[0], READY_TO_START, "True" if state.sandbox else "False", "", "", generation, now)
-    initialized = _initialized(state, old[1], now)
+    initialized = _initialized_condition(state, old[1], now)
     status, reason, message = _containers_ready(state)
     containers_ready = _condition(old[3], CONTAINERS_READY, status, reason, message, generation, now)
     if status == "True" and state.facts.readiness_gates:
-        status, reason, message = _gates(state.facts.readiness_gates, pod)
+        status, reason, message = _readiness_by_gates(state.facts.readiness_gates, pod)
     ready = _condition(old[2], READY, status, reason, message, generation, now)
     own = [ready_to_start, initialized, ready, containers_ready]
     if state.facts.may_restart_all:
-        own.append(_all_restarting(state, old[4], now))
+        own.append(_all_restarting_condition(state, old[4], now))
     return own
 
 
-def _all_restarting(state: PodState, old: Object | None, now: str) -> Object:
+def _all_restarting_condition(state: PodState, old: Object | None, now: str) -> Object:
     if state.restarting and not state.done:
         reason, message = "RestartAllContainersStarted", "container exited with restart policy rule"
         condition = _condition(old, ALL_RESTARTING, "True", reason, message, 0, now)
@@ -195,17 +202,19 @@ def _condition(old: Object | None, type_: str, status: str, reason: str, message
     return condition
 
 
-def _names(names: list[str]) -> str:
+def _format_names(names: list[str]) -> str:
     return f"[{' '.join(names)}]"
 
 
-def _initialized(state: PodState, old: Object | None, now: str) -> Object:
+def _initialized_condition(state: PodState, old: Object | None, now: str) -> Object:
     generation = state.generation
     if state.phase == "Succeeded":
         return _condition(old, INITIALIZED, "True", "PodCompleted", "", generation, now)
-    incomplete = [] if state.initialized else [c.facts.name for c in state.containers if c.facts.kind < APP and not _is_initialized(c)]
+    incomplete = []
+    if not state.initialized:  # the kinds below APP (regular containers) are init containers and sidecars
+        incomplete = [c.facts.name for c in state.containers if c.facts.kind < APP and not _is_initialized(c)]
     if incomplete and (old is None or old["status"] != "True"):  # once initialised, a Pod stays so
-        message = f"containers with incomplete status: {_names(incomplete)}"
+        message = f"containers with incomplete status: {_format_names(incomplete)}"
         return _condition(old, INITIALIZED, "False", "ContainersNotInitialized", message, generation, now)
     return _condition(old, INITIALIZED, "True", "", "", generation, now)
 
@@ -221,19 +230,19 @@ def _containers_ready(state: PodState) -> tuple[str, str, str]:
         return "False", "PodCompleted", ""
     unready = [c.facts.name for c in state.containers if c.facts.kind not in (INIT, EPHEMERAL) and not c.ready]
     if unready:
-        return "False", "ContainersNotReady", f"containers with unready status: {_names(unready)}"
+        return "False", "ContainersNotReady", f"containers with unready status: {_format_names(unready)}"
     return "True", "", ""
 
 
-def _gates(gates: tuple[str, ...], pod: Object) -> tuple[str, str, str]:
+def _readiness_by_gates(gates: tuple[str, ...], pod: Object) -> tuple[str, str, str]:
     """The status, reason and message of Ready as the readiness gates decide it."""
-    known = {condition["type"]: condition["status"] for condition in (pod.get("status") or {}).get("conditions") or ()}
+    stored = {condition["type"]: condition["status"] for condition in (pod.get("status") or {}).get("conditions") or ()}
     messages = []
     for gate in gates:
-        if gate not in known:
+        if gate not in stored:
             messages.append(f'corresponding condition of pod readiness gate "{gate}" does not exist.')
-        elif known[gate] != "True":
-            messages.append(f'the status of pod readiness gate "{gate}" is not "True", but {known[gate]}')
+        elif stored[gate] != "True":
+            messages.append(f'the status of pod readiness gate "{gate}" is not "True", but {stored[gate]}')
     return ("False", "ReadinessGatesNotReady", ", ".join(messages)) if messages else ("True", "", "")
 
 
@@ -249,7 +258,7 @@ def _add_containers(state: PodState, status: Object) -> None:
 
 
 def container_status(container: Container) -> Object:
-    """One entry of ``containerStatuses``, upstream's fields."""
+    """Build one entry of ``containerStatuses``. The two common cases reuse templates from the container's parsed spec."""
     facts = container.facts
     if container.status == RUNNING and container.history is None and container.ready:
         status = facts.running.copy()
@@ -262,7 +271,7 @@ def container_status(container: Container) -> Object:
     return _general_status(container)
 
 
-@lru_cache(MEMO_MAX)  # thousands of containers start in one second
+@lru_cache(CACHE_SIZE_MAX)  # thousands of containers start in one second
 def _running_since(time: str) -> Object:
     return {"running": {"startedAt": time}}
 
@@ -270,7 +279,7 @@ def _running_since(time: str) -> Object:
 def _general_status(container: Container) -> Object:
     history = container.history
     status = {
-        **container.facts.running, "state": _state(container), "ready": container.ready, "restartCount": container.restarts,
+        **container.facts.running, "state": _container_state(container), "ready": container.ready, "restartCount": container.restarts,
         "imageID": container.image_id, "containerID": container.container_id, "started": container.started,
     }  # fmt: skip
     if history is not None and history.last is not None:
@@ -280,12 +289,12 @@ def _general_status(container: Container) -> Object:
     return status
 
 
-def _state(container: Container) -> Object:
+def _container_state(container: Container) -> Object:
     history = container.history
     if container.status == RUNNING:
         return _running_since(format_time(container.started_ns))
     if container.status == EXITED:
-        return {"terminated": terminated(container)}
+        return {"terminated": terminated_state(container)}
     assert container.status == WAITING
     if history is None or not history.reason:
         waiting: Object = container.facts.creating["state"]

@@ -1,37 +1,41 @@
-"""Faults of the cloud that a node autoscaler buys from: stock-outs and spot interruptions."""
+"""Faults of a node autoscaler's cloud provider: stock-outs, in which no node can be launched, and interruptions of spot nodes.
+
+Each fault function returns a function that ends the fault. Each check yields (parameter name, message) for an invalid parameter.
+"""
 
 from collections.abc import Iterator
 
 from kubesim.api.checker import choices
 from kubesim.api.problems import Problem
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, number, percent, span, text
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, duration, number, percent, text
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MINUTE
 
-PLACE = ("pool", "zone", "capacityType")
+OFFERING_FIELDS = ("pool", "zone", "capacityType")
 
 
-def _nothing() -> None:
-    """The undo of a fault that only has to be logged as active."""
+def _no_undo() -> None:
+    """Do nothing. A fault returns this instead of None so that it counts as active and its end is logged."""
 
 
 def _stock_out(target: Target, parameters: Parameters, stream: Stream) -> End:
     provider = target.provider()
-    return _nothing if provider is None else provider.sell_out(*(parameters[name] for name in PLACE))
+    return _no_undo if provider is None else provider.sell_out(*(parameters[name] for name in OFFERING_FIELDS))
 
 
 def _interrupt(target: Target, parameters: Parameters, stream: Stream) -> End:
     provider = target.provider()
     if provider is None:
-        return _nothing
+        return _no_undo
     names = [name for name in provider.spot_nodes(parameters["pool"], parameters["zone"]) if parameters["node"] in ("", name)]
     if not names:
         target.warn(Problem("spot-interruption", "had no effect, because no such spot node was running"))
     stream.shuffle(names)
-    count = parameters["count"] or 1 if parameters["share"] is None else -(-len(names) * parameters["share"] // 100)
+    share = parameters["share"]  # a percentage of the nodes, rounded up
+    count = (parameters["count"] or 1) if share is None else -(-len(names) * share // 100)
     for name in names[:count]:
         provider.interrupt(name, parameters["notice"])
-    return _nothing
+    return _no_undo
 
 
 def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
@@ -39,13 +43,14 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
     if provider is None:
         target.warn(Problem("faults", "stock-out and spot-interruption have no effect without an autoscaler"))
         return
-    places = list(provider.places())
-    for index, name in enumerate(PLACE):
-        known = list(dict.fromkeys(place[index] for place in places))
-        if (value := parameters.get(name)) and value not in known:
+    offerings = list(provider.places())  # (pool, zone, capacity type); narrowed down by each parameter in turn
+    for index, name in enumerate(OFFERING_FIELDS):
+        known = list(dict.fromkeys(offering[index] for offering in offerings))
+        value = parameters.get(name)
+        if value and value not in known:
             yield name, f"the cloud offers no such nodes; expected {choices(value, known)}"
             return
-        places = [place for place in places if not value or place[index] == value]
+        offerings = [offering for offering in offerings if not value or offering[index] == value]
     if sum(bool(parameters.get(name)) for name in ("node", "count", "share")) > 1:
         yield "count", "expected only one of node, count and share"
 
@@ -63,7 +68,7 @@ FAULTS = (
             Parameter("share", percent),
             POOL,
             ZONE,
-            Parameter("notice", span, 2 * MINUTE),
+            Parameter("notice", duration, 2 * MINUTE),
         ),
         check=_check,
     ),

@@ -1,39 +1,56 @@
-"""Faults of processes: the control plane's components, kubelets and the user's controllers."""
+"""Faults that crash, pause or slow down a process: a control plane component, a kubelet or one of the user's controllers.
+
+A fault function returns a function that ends the fault, or None. A check yields (parameter name, message) for an invalid parameter.
+"""
 
 from collections.abc import Iterator
 from functools import partial
 
 from kubesim.api.problems import Problem
-from kubesim.faults.contract import CONTROL_PLANE, End, Kind, Parameter, Parameters, Target, component, controller, host, node, number, span
+from kubesim.faults.contract import (
+    CONTROL_PLANE,
+    End,
+    Kind,
+    Parameter,
+    Parameters,
+    Target,
+    component,
+    controller,
+    duration,
+    host,
+    node,
+    number,
+)
 from kubesim.faults.holds import end_all
-from kubesim.faults.node_sets import present
+from kubesim.faults.node_sets import existing_agents
 from kubesim.kernel.rng import Stream
 
 
-def _stop(kind: str, target: Target, parameters: Parameters, stream: Stream) -> End | None:
+def _crash_or_pause(kind: str, target: Target, parameters: Parameters, stream: Stream) -> End | None:
     """Crash or pause a process. A kubelet is disconnected in either case, and its containers keep running."""
     name = parameters["component"]
     if name == "kubelet":
-        return end_all(map(target.nodes.disconnect, present(kind, target, [parameters["node"]])))
-    if _is_removed(kind, target, name):
+        return end_all(map(target.nodes.disconnect, existing_agents(kind, target, [parameters["node"]])))
+    if _warn_if_removed(kind, target, name):
         return None
     stop = target.crash if kind == "crash" else target.pause
     return stop(name, parameters["host"] or "")
 
 
 def _stale_restart(target: Target, parameters: Parameters, stream: Stream) -> None:
-    if not _is_removed("stale-restart", target, parameters["component"]):
+    if not _warn_if_removed("stale-restart", target, parameters["component"]):
         target.api.restart(parameters["component"], 0, parameters["lag"])
 
 
-def _is_removed(kind: str, target: Target, name: str) -> bool:
+def _warn_if_removed(kind: str, target: Target, name: str) -> bool:
+    """Return True, after a warning, if the component no longer exists."""
     if name in target.components():
         return False
     target.warn(Problem(kind, f"had no effect on {name}, which had been removed when it began"))
     return True
 
 
-def _check_place(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+def _check_component(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
     name = parameters["component"]
     if name == "kubelet" and parameters["node"] is None:
         yield "node", "missing: expected the name of the kubelet's node"
@@ -51,12 +68,13 @@ def _slow_etcd(target: Target, parameters: Parameters, stream: Stream) -> End:
     return target.slow_disk(parameters["host"], parameters["latency"])
 
 
-PLACE = (Parameter("component", component, required=True), Parameter("host", host), Parameter("node", node))
-STALE = (Parameter("component", controller, required=True), Parameter("lag", number(1, 2**62), required=True))
-DISK = (Parameter("host", host, required=True), Parameter("latency", span, required=True))
+COMPONENT_PARAMETERS = (Parameter("component", component, required=True), Parameter("host", host), Parameter("node", node))
+STALE_PARAMETERS = (Parameter("component", controller, required=True), Parameter("lag", number(1, 2**62), required=True))
+DISK_PARAMETERS = (Parameter("host", host, required=True), Parameter("latency", duration, required=True))
+ComponentKind = partial(Kind, parameters=COMPONENT_PARAMETERS, check=_check_component)
 FAULTS = (
-    Kind("crash", "a component dies and restarts at the end", partial(_stop, "crash"), PLACE, check=_check_place),
-    Kind("pause", "a component freezes and resumes at the end", partial(_stop, "pause"), PLACE, check=_check_place),
-    Kind("stale-restart", "the controller restarts and lists from an apiserver that lags", _stale_restart, STALE),
-    Kind("slow-etcd-disk", "each fsync of an etcd member takes longer", _slow_etcd, DISK, check=partial(_check_host, "etcd")),
+    ComponentKind("crash", "a component dies and restarts at the end", partial(_crash_or_pause, "crash")),
+    ComponentKind("pause", "a component freezes and resumes at the end", partial(_crash_or_pause, "pause")),
+    Kind("stale-restart", "the controller restarts and lists from an apiserver that lags", _stale_restart, STALE_PARAMETERS),
+    Kind("slow-etcd-disk", "each fsync of an etcd member takes longer", _slow_etcd, DISK_PARAMETERS, check=partial(_check_host, "etcd")),
 )

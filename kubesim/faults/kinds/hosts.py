@@ -1,59 +1,65 @@
-"""Faults of the machines of a highly available control plane."""
+"""Faults of the machines of a highly available control plane: power loss, pauses, and slow or cut network links.
+
+Each fault function returns a function that ends the fault. Most delegate to ``HostStates``, which handles overlapping faults.
+"""
 
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
 from kubesim.api.checker import satisfying
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, host, shaped, span, text
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, duration, host, ignoring_target, text
 from kubesim.faults.holds import end_all
 from kubesim.faults.host_states import HostStates
 from kubesim.kernel.rng import Stream
 
 
 def _fail(target: Target, parameters: Parameters, stream: Stream) -> End:
-    return _states(target).kill(parameters["host"], parameters["process"])
+    return _host_states(target).kill(parameters["host"], parameters["process"])
 
 
 def _pause(target: Target, parameters: Parameters, stream: Stream) -> End:
-    return _states(target).pause(parameters["host"], parameters["process"])
+    return _host_states(target).pause(parameters["host"], parameters["process"])
 
 
 def _isolate(target: Target, parameters: Parameters, stream: Stream) -> End:
-    return _states(target).isolate(parameters["host"])
+    return _host_states(target).isolate(parameters["host"])
 
 
 def _slow(target: Target, parameters: Parameters, stream: Stream) -> End:
     name = parameters["host"]
     others = [other for other in target.hosts() if other != name and parameters["to"] in (None, other)]
-    return end_all(_states(target).slow(name, other, parameters["latency"]) for other in others)
+    return end_all(_host_states(target).slow(name, other, parameters["latency"]) for other in others)
 
 
 def _cut(target: Target, parameters: Parameters, stream: Stream) -> End:
-    return _states(target).cut(parameters["host"], parameters["to"], one_way=parameters["oneWay"])
+    return _host_states(target).cut(parameters["host"], parameters["to"], one_way=parameters["oneWay"])
 
 
 def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
-    return _states(target).partition(parameters["groups"])
+    return _host_states(target).partition(parameters["groups"])
 
 
 def _lose_quorum(target: Target, parameters: Parameters, stream: Stream) -> End:
-    members = [name for name in target.hosts() if "etcd" in target.host(name).processes] or [""]
+    """Crash a random choice of just enough etcd members that the rest are no majority."""
+    members = [name for name in target.hosts() if "etcd" in target.host(name).processes]
+    members = members or [""]  # without hosts, "" selects the cluster's only etcd
     stream.shuffle(members)
     return end_all(target.crash("etcd", name) for name in members[len(members) // 2 :])
 
 
-def _states(target: Target) -> HostStates:
+def _host_states(target: Target) -> HostStates:
+    """Return the ``HostStates`` that all hosts of the cluster share."""
     return target.host(target.hosts()[0]).states
 
 
-def _groups(value: Any, target: Target) -> list[list[str]]:
+def _read_groups(value: Any, target: Target) -> list[list[str]]:
     if not isinstance(value, list) or not value or not all(isinstance(group, list) for group in value):
         raise ValueError("expected a list of lists of hosts")
     groups = [[host(name, target) for name in group] for group in value]
-    listed = [name for group in groups for name in group]
-    for name in listed:
-        if listed.count(name) > 1:
+    names = [name for group in groups for name in group]
+    for name in names:
+        if names.count(name) > 1:
             raise ValueError(f"{name} is listed twice; expected each host in one group")
     return groups
 
@@ -65,13 +71,13 @@ def _check_process(target: Target, parameters: Parameters) -> Iterator[tuple[str
 
 
 HOST, PROCESS = Parameter("host", host, required=True), Parameter("process", text)
-LATENCY, TO = Parameter("latency", span, required=True), Parameter("to", host, required=True)
-GROUPS = Parameter("groups", _groups, required=True)
-ONE_WAY = Parameter("oneWay", shaped(satisfying(lambda value: isinstance(value, bool), "true or false")), False)
-OfProcess = partial(Kind, parameters=(HOST, PROCESS), check=_check_process)
+LATENCY, TO = Parameter("latency", duration, required=True), Parameter("to", host, required=True)
+GROUPS = Parameter("groups", _read_groups, required=True)
+ONE_WAY = Parameter("oneWay", ignoring_target(satisfying(lambda value: isinstance(value, bool), "true or false")), False)
+HostOrProcessKind = partial(Kind, parameters=(HOST, PROCESS), check=_check_process)
 FAULTS = (
-    OfProcess("fail-host", "a host loses power and boots at the end", _fail),
-    OfProcess("pause-host", "all processes of a host freeze", _pause),
+    HostOrProcessKind("fail-host", "a host loses power and boots at the end", _fail),
+    HostOrProcessKind("pause-host", "all processes of a host freeze", _pause),
     Kind("isolate-host", "a host is cut off from all others", _isolate, (HOST,)),
     Kind("slow-host", "messages from and to a host take longer", _slow, (HOST, LATENCY, Parameter("to", host))),
     Kind("cut-link", "no message passes between two hosts", _cut, (HOST, TO, ONE_WAY)),

@@ -1,36 +1,40 @@
-"""Faults of nodes: power, connection, heartbeat, disk and memory."""
+"""Faults of worker nodes: power loss, network partitions, missed heartbeats, and full or slow disks and memory.
+
+Each fault function returns a function that ends the fault. A ``NodeAgent`` is the simulated kubelet of one node. Most faults choose their
+nodes with the ``NODE_SET`` parameters: by name, zone or label selector.
+"""
 
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, factor, node, percent, span
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, duration, factor, node, percent
 from kubesim.faults.holds import end_all
-from kubesim.faults.node_sets import NODE_SET, check_node_set, hold_nodes, present
+from kubesim.faults.node_sets import NODE_SET, apply_to_nodes, check_node_set, existing_agents
 from kubesim.faults.node_states import ABRUPT, GRACEFUL
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.eviction.usage import DISK, MEMORY
 from kubesim.kubelet.node_agent import NodeAgent
 
-Hold = Callable[[Target, Parameters, Stream, NodeAgent], End]
+NodeFault = Callable[[Target, Parameters, Stream, NodeAgent], End]
 
 
-def _on_each_node(name: str, summary: str, hold: Hold, *more: Parameter) -> Kind:
-    """A kind of fault that does the same to each of its nodes."""
+def _on_each_node(name: str, summary: str, apply: NodeFault, *more: Parameter) -> Kind:
+    """Return a kind of fault that calls ``apply`` for each selected node. ``more`` are its additional parameters."""
 
     def begin(target: Target, parameters: Parameters, stream: Stream) -> End:
-        return hold_nodes(name, target, parameters, partial(hold, target, parameters, stream))
+        return apply_to_nodes(name, target, parameters, partial(apply, target, parameters, stream))
 
     return Kind(name, summary, begin, (*NODE_SET, *more), check=check_node_set)
 
 
 def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> End:
-    end = hold_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
+    end = apply_to_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
     return end_all([end, *_stop_launches(target, parameters)])
 
 
 def _stop_launches(target: Target, parameters: Parameters) -> list[End]:
-    """The cloud launches no node in a zone that has failed as a whole."""
+    """If the fault hits a whole zone, also keep the cloud provider from launching nodes there."""
     provider = target.provider()
     if provider is None or parameters["zone"] is None or parameters["selector"] is not None:
         return []
@@ -38,19 +42,19 @@ def _stop_launches(target: Target, parameters: Parameters) -> list[End]:
 
 
 def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """The nodes still reach one another."""
+    """Cut the selected nodes off from the apiserver and all other nodes. They can still reach one another."""
     group: set[str] = set()
 
     def cut_off(agent: NodeAgent) -> End:
         group.add(agent.name)
         return target.nodes.isolate(agent)
 
-    reconnect = hold_nodes("partition", target, parameters, cut_off)
+    reconnect = apply_to_nodes("partition", target, parameters, cut_off)
     return end_all([reconnect, target.links.isolate(group), *_stop_launches(target, parameters)])
 
 
-class _Flapping:
-    """A node whose power goes and returns. Each phase lasts within a quarter of ``down`` or ``up``."""
+class _FlappingNode:
+    """Powers a node off and on repeatedly. Each phase lasts for the parameter ``down`` or ``up``, with ±25% jitter."""
 
     def __init__(self, target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> None:
         self._target, self._parameters, self._stream, self._agent = target, parameters, stream, agent
@@ -58,15 +62,16 @@ class _Flapping:
 
     def _go_down(self) -> None:
         self._power_on = self._target.nodes.power_off(self._agent)
-        self._after("down", self._come_up)
+        self._end_phase_later("down", self._come_up)
 
     def _come_up(self) -> None:
         self._power_on()
-        self._after("up", self._go_down)
+        self._end_phase_later("up", self._go_down)
 
-    def _after(self, phase: str, function: Callable[[], None]) -> None:
-        span_ns = self._parameters[phase]
-        self._timer = self._target.kernel.after(span_ns + self._stream.between(-span_ns // 4, span_ns // 4), function)
+    def _end_phase_later(self, phase: str, function: Callable[[], None]) -> None:
+        duration_ns = self._parameters[phase]
+        jitter_ns = self._stream.between(-duration_ns // 4, duration_ns // 4)
+        self._timer = self._target.kernel.after(duration_ns + jitter_ns, function)
 
     def end(self) -> None:
         self._target.kernel.cancel(self._timer)
@@ -74,7 +79,7 @@ class _Flapping:
 
 
 def _flap(target: Target, parameters: Parameters, stream: Stream) -> End:
-    return hold_nodes("flap-node", target, parameters, lambda agent: _Flapping(target, parameters, stream, agent).end)
+    return apply_to_nodes("flap-node", target, parameters, lambda agent: _FlappingNode(target, parameters, stream, agent).end)
 
 
 def _check_flap(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
@@ -96,9 +101,9 @@ def _slow_disk(target: Target, parameters: Parameters, stream: Stream, agent: No
 
 
 def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> End | None:
-    """Of several latencies, the highest counts."""
+    """Set the latency between two nodes. If several faults slow the same link, the highest latency applies."""
     pair = sorted((parameters["from"], parameters["to"]))
-    if len(present("slow-link", target, pair)) < len(pair):
+    if len(existing_agents("slow-link", target, pair)) < len(pair):
         return None
     set_latency = partial(target.links.set_latency, *pair)
     restore = partial(set_latency, target.links.latency_ns(*pair))
@@ -106,14 +111,14 @@ def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> End | 
 
 
 FILL = Parameter("fill", percent, 95)
-PHASES = (Parameter("down", span, 20 * SECOND), Parameter("up", span, 30 * SECOND))
-LINK = (Parameter("from", node, required=True), Parameter("to", node, required=True), Parameter("latency", span, required=True))
-OfNodes = partial(Kind, parameters=NODE_SET, check=check_node_set)
+PHASES = (Parameter("down", duration, 20 * SECOND), Parameter("up", duration, 30 * SECOND))
+LINK = (Parameter("from", node, required=True), Parameter("to", node, required=True), Parameter("latency", duration, required=True))
+NodeSetKind = partial(Kind, parameters=NODE_SET, check=check_node_set)
 FAULTS = (
-    OfNodes("fail-node", "nodes lose power", partial(_power_off, "fail-node", ABRUPT)),
-    OfNodes("shutdown-node", "nodes shut down, gracefully if they are configured so", partial(_power_off, "shutdown-node", GRACEFUL)),
-    OfNodes("partition", "nodes are cut off from the apiserver and from all other nodes", _partition),
-    Kind("flap-node", "nodes go down and up repeatedly", _flap, (*NODE_SET, *PHASES), lasting=True, check=_check_flap),
+    NodeSetKind("fail-node", "nodes lose power", partial(_power_off, "fail-node", ABRUPT)),
+    NodeSetKind("shutdown-node", "nodes shut down, gracefully if they are configured so", partial(_power_off, "shutdown-node", GRACEFUL)),
+    NodeSetKind("partition", "nodes are cut off from the apiserver and from all other nodes", _partition),
+    Kind("flap-node", "nodes go down and up repeatedly", _flap, (*NODE_SET, *PHASES), needs_duration=True, check=_check_flap),
     _on_each_node("lose-lease", "the Lease of a node is not renewed", _lose_lease),
     _on_each_node("disk-pressure", "the disk of a node is filled", partial(_fill, DISK), FILL),
     _on_each_node("memory-pressure", "the memory of a node is taken", partial(_fill, MEMORY), FILL),

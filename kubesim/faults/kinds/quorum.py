@@ -1,17 +1,20 @@
-"""Faults of etcd's members: partitions that clients can see across, lossy links and drifting clocks."""
+"""Faults of etcd members: partitions between members, lossy Raft links and drifting clocks.
+
+Each fault function returns a function that ends the fault.
+"""
 
 from collections.abc import Iterator
 from itertools import combinations, product
 
 from kubesim.api import checker
 from kubesim.etcd.clock import PARTS, RATE_PPM_MAX
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, shaped
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, ignoring_target
 from kubesim.faults.holds import end_all
 from kubesim.faults.hosts import Losses
 from kubesim.faults.kinds.hosts import GROUPS, HOST
 from kubesim.kernel.rng import Stream
 
-DUPLICATION_MAX = 0.2  # each copy is answered, so with more the messages multiply without end
+DUPLICATION_MAX = 0.2  # each duplicate gets a response, so at higher rates the messages multiply without bound
 
 
 def _has_member(target: Target, name: str) -> bool:
@@ -19,8 +22,9 @@ def _has_member(target: Target, name: str) -> bool:
 
 
 def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
-    listed = {name for group in parameters["groups"] for name in group}
-    others = [name for name in target.hosts() if name not in listed and _has_member(target, name)]
+    """Cut the links between the hosts of different groups. Unlisted members form one more group; clients still reach all."""
+    grouped = {name for group in parameters["groups"] for name in group}
+    others = [name for name in target.hosts() if name not in grouped and _has_member(target, name)]
     links = [link for groups in combinations([*parameters["groups"], others], 2) for link in product(*groups)]
     return end_all(target.host(name).states.cut(name, other) for name, other in links)
 
@@ -31,7 +35,8 @@ def _lose_messages(target: Target, parameters: Parameters, stream: Stream) -> En
 
 
 def _drift(target: Target, parameters: Parameters, stream: Stream) -> End:
-    return target.host(parameters["host"]).processes["etcd"].member.drift_clock(round(parameters["rate"] * PARTS))
+    rate_ppm = round(parameters["rate"] * PARTS)  # from a fraction to parts per million
+    return target.host(parameters["host"]).processes["etcd"].member.drift_clock(rate_ppm)
 
 
 def _check_member(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
@@ -39,10 +44,10 @@ def _check_member(target: Target, parameters: Parameters) -> Iterator[tuple[str,
         yield "host", f"{parameters['host']} runs no etcd member"
 
 
-LOSS = Parameter("loss", shaped(checker.number(0, 1)), 0.1)
-DUPLICATION = Parameter("duplication", shaped(checker.number(0, DUPLICATION_MAX)), 0.0)
-REORDER = Parameter("reorder", shaped(checker.number(0, 1)), 0.0)
-RATE = Parameter("rate", shaped(checker.number(-RATE_PPM_MAX / PARTS, RATE_PPM_MAX / PARTS)), required=True)
+LOSS = Parameter("loss", ignoring_target(checker.number(0, 1)), 0.1)
+DUPLICATION = Parameter("duplication", ignoring_target(checker.number(0, DUPLICATION_MAX)), 0.0)
+REORDER = Parameter("reorder", ignoring_target(checker.number(0, 1)), 0.0)
+RATE = Parameter("rate", ignoring_target(checker.number(-RATE_PPM_MAX / PARTS, RATE_PPM_MAX / PARTS)), required=True)
 FAULTS = (
     Kind("partition-members", "etcd members reach only their own group", _partition, (GROUPS,)),
     Kind("lossy-links", "Raft messages of a member are lost", _lose_messages, (HOST, LOSS, DUPLICATION, REORDER), check=_check_member),

@@ -1,7 +1,8 @@
-"""Failures at a rate: each unit alternates between working and failed, independently of the others.
+"""The ``random-failures`` fault, which injects another fault again and again at random times, and repairs it each time.
 
-The time to a failure is exponential with the mean ``mtbf``, counted from the last repair. A unit is therefore failed for the share
-mttr / (mtbf + mttr) of the time.
+A unit is what fails together: a node, a zone, the nodes that share a label value, or a component. Units fail independently. The time from a
+repair to the next failure is exponentially distributed with the mean ``mtbf``, and a repair takes ``mttr`` on average. A unit is therefore
+down for the fraction mttr / (mtbf + mttr) of the time.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -12,8 +13,8 @@ from kubesim.api.meta import labels_of
 from kubesim.api.node_labels import zone_of
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import parse
-from kubesim.faults.contract import End, Fault, Kind, Parameter, Parameters, Target, shaped, span, text
-from kubesim.faults.node_sets import NODE_SET, check_node_set, hold_nodes
+from kubesim.faults.contract import End, Fault, Kind, Parameter, Parameters, Target, duration, ignoring_target, text
+from kubesim.faults.node_sets import NODE_SET, apply_to_nodes, check_node_set
 from kubesim.faults.registry import all_kinds
 from kubesim.faults.scenario import from_value
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
@@ -23,8 +24,8 @@ from kubesim.kubelet.node_agent import NodeAgent
 
 KIND = "random-failures"
 NODE, ZONE = "node", "zone"
-SPAN_NS_MAX = 100 * 365 * DAY  # a later time would not fit the clock
-NO_NODES = dict.fromkeys(each.name for each in NODE_SET)
+DELAY_NS_MAX = 100 * 365 * DAY  # a later time would not fit the clock
+NO_NODES = dict.fromkeys(each.name for each in NODE_SET)  # the parameters that select nodes, all unset
 
 
 class _Unit:
@@ -32,33 +33,37 @@ class _Unit:
 
     def __init__(self, target: Target, parameters: Parameters, fault: Fault, stream: Stream, exists: Callable[[], bool]) -> None:
         self._target, self._parameters, self._fault, self._stream, self._exists = target, parameters, fault, stream, exists
-        self._number = 0  # of the fault in progress
+        self._fault_number = 0  # the injector's number of the active fault; 0 while the unit works
         self._timer = 0
         self._schedule()
         target.kernel.on_reseed.append(self._redraw)
 
     def _schedule(self) -> None:
-        mean_ns = self._parameters["mttr" if self._number else "mtbf"]
-        span_ns = mean_ns if self._is_fixed_repair() else min(round(self._stream.exponential(mean_ns)), SPAN_NS_MAX)
-        priority = PRIORITY_NORMAL if self._number else PRIORITY_STANDING  # convergence waits for a repair, but not for the next failure
-        self._timer = self._target.kernel.after(span_ns, self._switch, priority=priority)
+        mean_ns = self._parameters["mttr" if self._fault_number else "mtbf"]
+        delay_ns = mean_ns if self._is_fixed_repair() else min(round(self._stream.exponential(mean_ns)), DELAY_NS_MAX)
+        # Convergence waits for a repair. The next failure is a background timer, which convergence ignores.
+        priority = PRIORITY_NORMAL if self._fault_number else PRIORITY_STANDING
+        self._timer = self._target.kernel.after(delay_ns, self._fail_or_repair, priority=priority)
 
     def _is_fixed_repair(self) -> bool:
-        return bool(self._number) and self._parameters["repair"] == "fixed"
+        return bool(self._fault_number) and self._parameters["repair"] == "fixed"
 
     def _redraw(self) -> None:
-        """Branches with different seeds must not share the next failure. An exponential time has no memory, so it can be drawn again."""
+        """Draw the next time again after a reseed, so that copies of a cluster with different seeds fail at different times.
+
+        This does not bias the result, because the exponential distribution is memoryless.
+        """
         if self._timer and not self._is_fixed_repair():
             self._target.kernel.cancel(self._timer)
             self._schedule()
 
-    def _switch(self) -> None:
+    def _fail_or_repair(self) -> None:
         self._timer = 0
-        if self._number:
-            self._target.faults.end(self._number)
-            self._number = 0
+        if self._fault_number:
+            self._target.faults.end(self._fault_number)
+            self._fault_number = 0
         elif self._exists():
-            self._number = self._target.faults.begin(self._fault)
+            self._fault_number = self._target.faults.begin(self._fault)
         else:
             return
         self._schedule()
@@ -66,57 +71,62 @@ class _Unit:
     def end(self) -> None:
         self._target.kernel.on_reseed.remove(self._redraw)
         self._target.kernel.cancel(self._timer)
-        self._target.faults.end(self._number)
+        self._target.faults.end(self._fault_number)
 
 
 def _begin(target: Target, parameters: Parameters, stream: Stream) -> End:
-    fault: Fault = parameters["of"] or _of("fail-node", target)
-    if not _is_of_nodes(fault.kind):
+    fault: Fault = parameters["of"] or _read_recurring_fault("fail-node", target)
+    if not _is_node_fault(fault.kind):
         return _Unit(target, parameters, fault, stream, lambda: True).end
-    each, groups = parameters["each"] or NODE, set()
+    group_by = parameters["each"] or NODE  # "node", "zone" or a label key
+    groups: set[str] = set()  # the zones or label values that have a unit already
 
     def add_unit(agent: NodeAgent) -> End:
-        name, place = _unit_of(agent, each, parameters)
+        name, selection = _unit_of(agent, group_by, parameters)
         if not name:
-            target.warn(Problem(KIND, f"nodes without the label {each} do not fail"))
+            target.warn(Problem(KIND, f"nodes without the label {group_by} do not fail"))
         if not name or name in groups:
             return lambda: None
-        if each != NODE:
+        if group_by != NODE:
             groups.add(name)
-        own = fault._replace(parameters={**fault.parameters, **NO_NODES, **place}, name=name)
-        own_stream = target.kernel.rng(f"{stream.name}/{name}")
-        return _Unit(target, parameters, own, own_stream, lambda: each != NODE or target.kubelets.nodes.get(name) is agent).end
+        unit_fault = fault._replace(parameters={**fault.parameters, **NO_NODES, **selection}, name=name)
+        unit_stream = target.kernel.rng(f"{stream.name}/{name}")
 
-    return hold_nodes(KIND, target, parameters, add_unit)
+        def exists() -> bool:
+            return group_by != NODE or target.kubelets.nodes.get(name) is agent
+
+        return _Unit(target, parameters, unit_fault, unit_stream, exists).end
+
+    return apply_to_nodes(KIND, target, parameters, add_unit)
 
 
-def _unit_of(agent: NodeAgent, each: str, parameters: Parameters) -> tuple[str, Parameters]:
+def _unit_of(agent: NodeAgent, group_by: str, parameters: Parameters) -> tuple[str, Parameters]:
     """The name of the unit that a node belongs to, and the parameters that select the unit. The name is empty if there is none."""
-    if each == NODE:
+    if group_by == NODE:
         return agent.name, {"node": [agent.name]}
-    if each == ZONE:
+    if group_by == ZONE:
         return zone_of(agent.node), {"zone": zone_of(agent.node), "selector": parameters["selector"]}
-    value = labels_of(agent.node).get(each, "")
-    terms = filter(None, [f"{each}={value}", str(parameters["selector"] or "")])
+    value = labels_of(agent.node).get(group_by, "")
+    terms = filter(None, [f"{group_by}={value}", str(parameters["selector"] or "")])
     return value, {"zone": parameters["zone"], "selector": parse(",".join(terms))}
 
 
-def _is_of_nodes(kind: Kind) -> bool:
+def _is_node_fault(kind: Kind) -> bool:
     return kind.parameters[: len(NODE_SET)] == NODE_SET
 
 
-def _of(value: Any, target: Target) -> Fault:
-    """The fault that recurs: the name of a kind, or a mapping as in a scenario file."""
+def _read_recurring_fault(value: Any, target: Target) -> Fault:
+    """Parse the parameter ``of``, the fault that recurs: the name of a kind, or a mapping as in a scenario file."""
     fields = {"fault": value} if isinstance(value, str) else value
     if not isinstance(fields, Mapping) or fields.keys() & {"at", "duration", "faults", "random", "apiVersion"}:
         raise ValueError('expected a kind such as "partition", or one fault without times')
     kind = all_kinds().get(str(fields.get("fault", fields.get("kind"))))
     if kind is not None and kind.name == KIND:
         raise ValueError("expected another kind of fault")
-    if kind is not None and _is_of_nodes(kind):
+    if kind is not None and _is_node_fault(kind):
         if fields.keys() & NO_NODES.keys():
             raise ValueError(f"expected a fault without nodes; choose them in {KIND} itself")
-        fields = {**fields, "selector": ""}
+        fields = {**fields, "selector": ""}  # a placeholder that passes validation, like the duration below
     [fault] = from_value({**fields, "duration": 1}, target)
     return fault._replace(duration_ns=None)
 
@@ -125,7 +135,7 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
     if parameters["mtbf"] < MILLISECOND:
         yield "mtbf", "expected at least 1ms"
     given = [name for name in (*NO_NODES, "each") if parameters[name] is not None]
-    if parameters["of"] is not None and not _is_of_nodes(parameters["of"].kind):
+    if parameters["of"] is not None and not _is_node_fault(parameters["of"].kind):
         yield from ((name, f"applies only to faults of nodes, and {parameters['of'].kind.name} is none") for name in given)
     elif {*given} - {"each"}:
         yield from check_node_set(target, parameters)
@@ -133,7 +143,8 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
             yield "each", "expected a zone or a selector for groups, not the names of nodes"
 
 
-TIMES = (Parameter("mtbf", span, required=True), Parameter("mttr", span, required=True))
-REPAIR = Parameter("repair", shaped(checker.satisfying(("exponential", "fixed").__contains__, '"exponential" or "fixed"')), "exponential")
-PARAMETERS = (*TIMES, REPAIR, Parameter("of", _of), Parameter("each", text), *NODE_SET)
+TIMES = (Parameter("mtbf", duration, required=True), Parameter("mttr", duration, required=True))
+REPAIR_TIMES = ("exponential", "fixed")
+REPAIR = Parameter("repair", ignoring_target(checker.satisfying(REPAIR_TIMES.__contains__, '"exponential" or "fixed"')), "exponential")
+PARAMETERS = (*TIMES, REPAIR, Parameter("of", _read_recurring_fault), Parameter("each", text), *NODE_SET)
 FAULTS = (Kind(KIND, "a fault recurs at random, and is repaired each time", _begin, PARAMETERS, check=_check),)

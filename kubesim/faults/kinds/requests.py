@@ -1,4 +1,7 @@
-"""Faults of API requests and watches. While one lasts, the interceptor holds a rule for it (``kubesim.faults.api``)."""
+"""Makes each API fault of ``kubesim.faults.api`` available as a kind of fault that a scenario can schedule.
+
+Beginning such a fault adds a rule (``api.Fault``) to the cluster's request interceptor, and ending it removes the rule.
+"""
 
 from collections.abc import Iterator
 from functools import partial
@@ -6,37 +9,38 @@ from typing import Any
 
 from kubesim.api.checker import choices, whole
 from kubesim.faults import api
-from kubesim.faults.contract import CONTROL_PLANE, End, Kind, Parameter, Parameters, Target, shaped, span
+from kubesim.faults.contract import CONTROL_PLANE, End, Kind, Parameter, Parameters, Target, duration, ignoring_target
 from kubesim.kernel.rng import Stream
 
-COUNT = shaped(whole(0, 2**63))
-ATTRIBUTES = {**api.SINGLE, "delay": "delay_ns", "retryAfterSeconds": "retry_after_seconds"}  # of the rule, where the names differ
+COUNT = ignoring_target(whole(0, 2**63))
+# Maps a parameter name to the attribute of ``api.Fault``, where the two differ.
+ATTRIBUTES = {**api.SINGLE, "delay": "delay_ns", "retryAfterSeconds": "retry_after_seconds"}
 
 
-def _strings(value: Any, target: Target) -> Any:
+def _read_strings(value: Any, target: Target) -> Any:
     if not isinstance(value, str | list | tuple) or not all(isinstance(each, str) for each in value):
         raise ValueError("expected a string or a list of strings")
     return value
 
 
-def _verbs(allowed: tuple[str, ...], value: Any, target: Target) -> Any:
-    for verb in _listed(_strings(value, target)):
+def _read_verbs(allowed: tuple[str, ...], value: Any, target: Target) -> Any:
+    for verb in _as_tuple(_read_strings(value, target)):
         if verb not in allowed:
             raise ValueError(f"this fault cannot hit {verb!r}; expected {choices(verb, list(allowed))}")
     return value
 
 
-def _listed(value: Any) -> tuple[str, ...]:
+def _as_tuple(value: Any) -> tuple[str, ...]:
     return (value,) if isinstance(value, str) else tuple(value)
 
 
-def _fields(parameters: Parameters) -> dict[str, Any]:
+def _rule_fields(parameters: Parameters) -> dict[str, Any]:
     fields = {ATTRIBUTES.get(name, name): value for name, value in parameters.items() if value is not None}
-    return {name: _listed(value) if name in api.LISTS else value for name, value in fields.items()}
+    return {name: _as_tuple(value) if name in api.LISTS else value for name, value in fields.items()}
 
 
 def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
-    fields = _fields(parameters)
+    fields = _rule_fields(parameters)
     if any(not resource.islower() for resource in fields.get("resources", ())):
         yield "resource", 'expected the plural name of a resource, such as "configmaps" or "jobs.batch"'
     if {*fields.get("users", ())} & {*CONTROL_PLANE, "kubelet"}:
@@ -44,13 +48,14 @@ def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
 
 
 def _begin(kind: str, target: Target, parameters: Parameters, stream: Stream) -> End:
-    [rule] = target.api.add([api.Fault(kind, seed=stream.u64(), **_fields(parameters))])
+    [rule] = target.api.add([api.Fault(kind, seed=stream.u64(), **_rule_fields(parameters))])
     return partial(target.api.remove, rule.id)
 
 
 def _parameters(verbs: tuple[str, ...]) -> tuple[Parameter, ...]:
-    readers: dict[str, Any] = dict.fromkeys((*api.SINGLE, *api.LISTS), _strings) | dict.fromkeys(("verb", "verbs"), partial(_verbs, verbs))
-    readers |= {"delay": span, "probability": shaped(api.PROBABILITY)}
+    readers: dict[str, Any] = dict.fromkeys((*api.SINGLE, *api.LISTS), _read_strings)
+    readers |= dict.fromkeys(("verb", "verbs"), partial(_read_verbs, verbs))
+    readers |= {"delay": duration, "probability": ignoring_target(api.PROBABILITY)}
     readers |= dict.fromkeys(("times", "after", "lag", "retryAfterSeconds", "retry_after_seconds"), COUNT)
     return tuple(Parameter(name, read) for name, read in readers.items())
 

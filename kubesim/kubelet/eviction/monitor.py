@@ -1,8 +1,9 @@
 """A node's eviction manager, image garbage collector and OOM killer.
 
-Upstream checks the thresholds every 10 s. Here checks fall on the same ticks, but only on those where something can change: the time at
-which usage crosses a threshold is computed from the usage curves. So steady usage costs nothing, and a node without usage curves,
-reservations or a full disk has no monitor at all.
+Upstream checks the thresholds every 10 s. Here checks happen at the same ticks, but only at those where something can change. That is
+possible because each container's usage is a known function of time (a ``Curve``), from which the moment of crossing a threshold is
+computed. So steady usage costs nothing. A node has no monitor at all until a container has a usage curve, a fault uses up memory or disk,
+or images fill a large part of the disk.
 
 Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go, oom/oom_watcher_linux.go, qos/policy.go.
 """
@@ -19,9 +20,10 @@ from kubesim.kubelet.eviction.limits import has_limits, oom_score_adjust, over_l
 from kubesim.kubelet.eviction.pressure import REPORTS, condition_of
 from kubesim.kubelet.eviction.ranking import Candidate, Usage
 from kubesim.kubelet.eviction.thresholds import RESOURCES, Observation, Threshold
-from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, Running
+from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, TrackedContainer
 
 HARD_GRACE_NS = SECOND
+# After an eviction, the manager polls until the Pod has terminated, for at most 30 s, before it checks the thresholds again.
 CLEANUP_NS_MAX = 30 * SECOND
 CLEANUP_POLL_NS = SECOND
 GC_FAILED = "Failed to garbage collect required amount of images. Attempted to free %d bytes, but only found %d bytes eligible to free."
@@ -36,35 +38,35 @@ class NodeMonitor:
         self.config = agent.kubelets.config
         self.usage = NodeUsage()
         self.conditions: tuple[str, ...] = ()  # the pressure conditions that are True
-        self.ever_held: set[str] = set()  # the conditions that this monitor has set at some time
+        self.ever_true_conditions: set[str] = set()  # the conditions that this monitor has set at some time
         self._thresholds = agent.kubelets.thresholds
-        self._since: dict[Threshold, int] = {}
-        self._met: list[Threshold] = []  # whose grace period is over
-        self._last_observed_ns: dict[str, int] = {}
-        self._evicted: Worker | None = None
+        self._met_since: dict[Threshold, int] = {}  # for each threshold that is met, the time since which it has been
+        self._due_thresholds: list[Threshold] = []  # the met thresholds whose grace period is over
+        self._last_observed_ns: dict[str, int] = {}  # by condition: when one of its thresholds was last met
+        self._evicted: Worker | None = None  # the Pod whose termination the next check waits for
         self._evicted_ns = 0
-        self._check_timer = self._oom_timer = self._collect_timer = 0  # kernel handles; 0 if none is set
+        self._check_timer = self._oom_timer = self._collect_timer = 0  # timer handles; 0 if no timer is set
         self._collect_failed = False
 
     # Changes of usage
 
     def begin(self, worker: Worker, index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
         """Track a container that has started, with its usage curves."""
-        self.usage.running[worker.uid, index] = Running(worker, index, started_ns, curves, volumes)
-        self.plan()
+        self.usage.running[worker.uid, index] = TrackedContainer(worker, index, started_ns, curves, volumes)
+        self.reschedule()
 
     def end(self, worker: Worker, index: int) -> None:
         """Stop tracking a container, because it has exited or gets new curves."""
         if self.usage.running.pop((worker.uid, index), None) is not None:
-            self.plan()
+            self.reschedule()
 
     def reserve(self, resource: str, amount: int) -> None:
         """Set how much ``memory`` or ``ephemeral-storage`` is used outside of Pods, by the system or a fault."""
         self.usage.reserved[resource] = amount
-        self.plan()
+        self.reschedule()
 
-    def torn_down(self, worker: Worker) -> None:
-        """If this is the evicted Pod, check the thresholds again at the next poll for its cleanup."""
+    def on_pod_terminated(self, worker: Worker) -> None:
+        """Handle a Pod's termination. If it is the evicted Pod, check the thresholds again at the next cleanup poll."""
         if worker is self._evicted:
             polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)
             self._check_at(self._evicted_ns + max(polls, 1) * CLEANUP_POLL_NS)
@@ -75,7 +77,11 @@ class NodeMonitor:
             self.kernel.cancel(handle)
         self._check_timer = self._oom_timer = self._collect_timer = 0
         self.usage.running.clear()
-        self._since, self._met, self._last_observed_ns, self.conditions, self._evicted = {}, [], {}, (), None
+        self._met_since = {}
+        self._due_thresholds = []
+        self._last_observed_ns = {}
+        self.conditions = ()
+        self._evicted = None
 
     # Scheduling the next check
 
@@ -86,42 +92,45 @@ class NodeMonitor:
 
     def observe(self, time_ns: int) -> dict[str, Observation]:
         """The available amount and the capacity for each eviction signal."""
-        seen = {}
+        observations = {}
         for signal, resource in RESOURCES.items():
             capacity = self.capacity(resource)
-            seen[signal] = Observation(capacity - self.usage.total(resource, time_ns), capacity)
-        return seen
+            observations[signal] = Observation(capacity - self.usage.total(resource, time_ns), capacity)
+        return observations
 
     def _applicable_thresholds(self) -> list[Threshold]:
         return [threshold for threshold in self._thresholds if self.capacity(RESOURCES[threshold.signal])]
 
-    def plan(self) -> None:
-        """Schedule the next eviction check, image collection and OOM kill. It is O(containers with a curve * log time), so call it on
-        changes only.
+    def reschedule(self) -> None:
+        """Schedule the next eviction check, image garbage collection and OOM kill.
+
+        This takes O(tracked containers * log time), so call it only when something has changed.
         """
         if not self.agent.alive:
             return
         self.usage.images_bytes = self.agent.images.total_bytes
         now_ns = self.kernel.now_ns
-        self._plan_oom(now_ns)
-        self._plan_collection(now_ns)
+        self._schedule_oom_kill(now_ns)
+        self._schedule_image_gc(now_ns)
         if self._evicted is not None:
             return
-        counted = self._applicable_thresholds()
-        current = thresholds.met(counted, self.observe(now_ns))
-        times = [self._crossing(each, now_ns) for each in counted if each not in current]
-        times += [self._since[each] + each.grace_ns for each in current if each in self._since and each not in self._met]
+        applicable = self._applicable_thresholds()
+        current = thresholds.met(applicable, self.observe(now_ns))
+        # A check is needed when a threshold is crossed, a grace period ends, a condition expires, or a Pod exceeds a storage limit.
+        times = [self._threshold_crossing_ns(each, now_ns) for each in applicable if each not in current]
+        in_grace_period = (each for each in current if each in self._met_since and each not in self._due_thresholds)
+        times += [self._met_since[each] + each.grace_ns for each in in_grace_period]
         observed = {thresholds.CONDITIONS[each.signal] for each in current}
         period_ns = self.config.eviction_transition_ns
         times += [last_ns + period_ns for name, last_ns in self._last_observed_ns.items() if name not in observed]
-        times += [self._limit_crossing(uid, now_ns) for uid in self._uids()]
-        if set(current) != set(self._since):
+        times += [self._limit_crossing_ns(uid, now_ns) for uid in self._tracked_pod_uids()]
+        if set(current) != set(self._met_since):
             times.append(now_ns)
         soonest_ns = min(times, default=NEVER_NS)
         if soonest_ns < NEVER_NS:
             self._check_at(self._next_tick(soonest_ns))
-        elif self._met and self.usage.is_changing(now_ns):
-            self._check_at(self._next_tick(now_ns + 1), PRIORITY_STANDING)
+        elif self._due_thresholds and self.usage.is_changing(now_ns):
+            self._check_at(self._next_tick(now_ns + 1), PRIORITY_STANDING)  # a background timer: the cluster may count as idle
         else:
             self.kernel.cancel(self._check_timer)
             self._check_timer = 0
@@ -129,17 +138,19 @@ class NodeMonitor:
     def _next_tick(self, time_ns: int) -> int:
         """The first tick of the monitoring interval that is at or after a time, and later than now."""
         start_ns, period_ns = self.agent.registered_ns, self.config.eviction_monitor_ns
-        return start_ns + -(-(max(time_ns, self.kernel.now_ns + 1) - start_ns) // period_ns) * period_ns
+        earliest_ns = max(time_ns, self.kernel.now_ns + 1)
+        ticks = -(-(earliest_ns - start_ns) // period_ns)  # rounded up
+        return start_ns + ticks * period_ns
 
     def _check_at(self, time_ns: int, priority: int = PRIORITY_NORMAL) -> None:
         self.kernel.cancel(self._check_timer)
         self._check_timer = self.kernel.at(time_ns, self._synchronize, priority=priority)
 
-    def _crossing(self, threshold: Threshold, now_ns: int) -> int:
+    def _threshold_crossing_ns(self, threshold: Threshold, now_ns: int) -> int:
         resource = RESOURCES[threshold.signal]
-        return self.usage.reaches(resource, now_ns, thresholds.used_at(threshold, self.capacity(resource)))
+        return self.usage.reaches(resource, now_ns, thresholds.usage_at_threshold(threshold, self.capacity(resource)))
 
-    def _uids(self) -> list[str]:
+    def _tracked_pod_uids(self) -> list[str]:
         return list(dict.fromkeys(uid for uid, _ in self.usage.running))
 
     # Eviction
@@ -152,20 +163,22 @@ class NodeMonitor:
             return
         self._evicted = None
         self.usage.images_bytes = agent.images.total_bytes
-        seen = self.observe(now_ns)
-        counted = self._applicable_thresholds()
-        current = thresholds.met(counted, seen)
-        current += [each for each in thresholds.met(self._met, seen, enforce_reclaim=True) if each not in current]
-        self._since = thresholds.first_seen(current, self._since, now_ns)
+        observations = self.observe(now_ns)
+        applicable = self._applicable_thresholds()
+        current = thresholds.met(applicable, observations)
+        current += [each for each in thresholds.met(self._due_thresholds, observations, enforce_reclaim=True) if each not in current]
+        self._met_since = thresholds.met_since(current, self._met_since, now_ns)
         self._update_conditions({thresholds.CONDITIONS[each.signal] for each in current}, now_ns)
-        self._met = thresholds.due(self._since, now_ns)
-        victim = self._evict_by_limit(now_ns) or (self._reclaim(seen, now_ns) if self._met else None)
+        self._due_thresholds = thresholds.due(self._met_since, now_ns)
+        victim = self._evict_by_limit(now_ns)
+        if victim is None and self._due_thresholds:
+            victim = self._reclaim(observations, now_ns)
         if victim is not None:
             self._evicted, self._evicted_ns = victim, now_ns
             self._check_at(now_ns + CLEANUP_NS_MAX)
             if victim.state.done:
-                self.torn_down(victim)
-        self.plan()
+                self.on_pod_terminated(victim)
+        self.reschedule()
 
     def _update_conditions(self, observed: set[str], now_ns: int) -> None:
         """A pressure condition stays True for the transition period after it was last observed. Changes are reported at once."""
@@ -174,57 +187,59 @@ class NodeMonitor:
         self._last_observed_ns = {
             name: last_ns for name, last_ns in self._last_observed_ns.items() if name in observed or now_ns - last_ns < period_ns
         }
-        held = tuple(name for name in REPORTS if name in self._last_observed_ns)
-        changed = [name for name in REPORTS if (name in held) != (name in self.conditions)]
-        self.conditions = held
-        self.ever_held.update(held)
+        active = tuple(name for name in REPORTS if name in self._last_observed_ns)
+        changed = [name for name in REPORTS if (name in active) != (name in self.conditions)]
+        self.conditions = active
+        self.ever_true_conditions.update(active)
         if changed and self.agent.connected:
             for name in changed:
-                event = REPORTS[name][0 if name in held else 1][2]
+                when_true, when_false = REPORTS[name]
+                _, _, event = when_true if name in active else when_false
                 self.agent.recorder.event(self.agent.node, "Normal", event, f"Node {self.agent.name} status is now: {event}")
-            self.agent.write_conditions({name: condition_of(name, name in held, now_ns) for name in changed})
+            self.agent.write_conditions({name: condition_of(name, name in active, now_ns) for name in changed})
 
-    def _reclaim(self, seen: dict[str, Observation], now_ns: int) -> Worker | None:
+    def _reclaim(self, observations: dict[str, Observation], now_ns: int) -> Worker | None:
         """Under disk pressure, remove unused images first. If a threshold is still met, evict the top-ranked Pod and return it."""
-        threshold = self._met[0]
+        threshold = self._due_thresholds[0]
         resource = RESOURCES[threshold.signal]
         self.agent.event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {resource}")
         if resource == DISK:
             self._remove_images(None, now_ns)
-            seen = self.observe(now_ns)
-            if not thresholds.met(self._applicable_thresholds(), seen, enforce_reclaim=True):
+            observations = self.observe(now_ns)
+            if not thresholds.met(self._applicable_thresholds(), observations, enforce_reclaim=True):
                 return None
         workers = [worker for worker in self.agent.workers.values() if not worker.state.closing]
         for candidate in ranking.rank(self._candidates(workers, resource, now_ns)):
             if not candidate.is_critical:
                 worker = workers[candidate.order]
-                why = ranking.message(resource, candidate, self._met, seen)
-                limit_ns = self.config.eviction_pod_grace_ns_max
-                worker.evict(why, HARD_GRACE_NS if not threshold.grace_ns else limit_ns, why)
+                message = ranking.message(resource, candidate, self._due_thresholds, observations)
+                is_soft = bool(threshold.grace_ns)
+                grace_ns = self.config.eviction_pod_grace_ns_max if is_soft else HARD_GRACE_NS
+                worker.evict(message, grace_ns, message)
                 return worker
         return None
 
     def _candidates(self, workers: list[Worker], resource: str, now_ns: int) -> list[Candidate]:
-        found = []
+        candidates = []
         for order, worker in enumerate(workers):
             facts = worker.state.facts
             usages = tuple(
-                Usage(container.name, self._used(worker, container.index, resource, now_ns), request_of(container.spec, resource))
+                Usage(container.name, self._used_bytes(worker, container.index, resource, now_ns), request_of(container.spec, resource))
                 for container in facts.containers
                 if (worker.uid, container.index) in self.usage.running
             )
             requested = facts.memory if resource == MEMORY else facts.ephemeral
-            found.append(Candidate(order, worker.pod["spec"].get("priority") or 0, worker.is_static, usages, requested))
-        return found
+            candidates.append(Candidate(order, worker.pod["spec"].get("priority") or 0, worker.is_static, usages, requested))
+        return candidates
 
-    def _used(self, worker: Worker, index: int, resource: str, now_ns: int) -> int:
+    def _used_bytes(self, worker: Worker, index: int, resource: str, now_ns: int) -> int:
         running = self.usage.running[worker.uid, index]
         return running.used(resource, now_ns) + (running.in_volumes(now_ns) if resource == DISK else 0)
 
     # Limits of local storage
 
     def _evict_by_limit(self, now_ns: int) -> Worker | None:
-        for uid in self._uids():
+        for uid in self._tracked_pod_uids():
             running = self.usage.of_pod(uid)
             worker = running[0].worker
             text = "" if worker.state.closing or worker.is_static else over_limit(worker, running, now_ns)
@@ -233,7 +248,7 @@ class NodeMonitor:
                 return worker
         return None
 
-    def _limit_crossing(self, uid: str, now_ns: int) -> int:
+    def _limit_crossing_ns(self, uid: str, now_ns: int) -> int:
         """When a Pod will first exceed a limit on ephemeral storage; now if it does already."""
         running = self.usage.of_pod(uid)
         worker = running[0].worker
@@ -244,15 +259,16 @@ class NodeMonitor:
 
     # Images
 
-    def _plan_collection(self, now_ns: int) -> None:
+    def _schedule_image_gc(self, now_ns: int) -> None:
         self.kernel.cancel(self._collect_timer)
         self._collect_timer = 0
         capacity = self.capacity(DISK)
         if not capacity:
             return
-        full = -(-capacity * self.config.image_gc_high_percent // 100)
-        full_ns = self.usage.reaches(DISK, now_ns, full)
-        if full_ns < NEVER_NS and not (self._collect_failed and full_ns == now_ns and not self._unused()):
+        high_threshold_bytes = -(-capacity * self.config.image_gc_high_percent // 100)  # rounded up
+        full_ns = self.usage.reaches(DISK, now_ns, high_threshold_bytes)
+        would_fail_again = self._collect_failed and full_ns == now_ns and not self._unused_images()
+        if full_ns < NEVER_NS and not would_fail_again:
             start_ns, period_ns = self.agent.registered_ns, self.config.image_gc_period_ns
             time_ns = start_ns + ((max(full_ns - 1, now_ns) - start_ns) // period_ns + 1) * period_ns
             self._collect_timer = self.kernel.at(time_ns, self._collect_images)
@@ -270,14 +286,15 @@ class NodeMonitor:
             if self._collect_failed:
                 self.agent.event("Warning", "ImageGCFailed", GC_FAILED % (wanted, freed))
         self._collect_failed = failed
-        self.plan()
+        self.reschedule()
 
-    def _unused(self) -> list[image_gc.Unused]:
-        used = {facts.image for worker in self.agent.workers.values() if not worker.state.done for facts in worker.state.facts.containers}
-        return [image for image in self.agent.images.unused(self.kernel.now_ns) if image.name not in used]
+    def _unused_images(self) -> list[image_gc.Unused]:
+        live_workers = (worker for worker in self.agent.workers.values() if not worker.state.done)
+        used = {container.image for worker in live_workers for container in worker.state.facts.containers}
+        return [image for image in self.agent.images.gc_candidates(self.kernel.now_ns) if image.name not in used]
 
     def _remove_images(self, wanted: int | None, now_ns: int) -> int:
-        names, freed = image_gc.choose(self._unused(), wanted, now_ns, self.config.image_gc_age_ns_min)
+        names, freed = image_gc.choose(self._unused_images(), wanted, now_ns, self.config.image_gc_age_ns_min)
         for name in names:
             self.agent.images.remove_image(name)
         if names:
@@ -287,27 +304,28 @@ class NodeMonitor:
 
     # Out of memory
 
-    def _plan_oom(self, now_ns: int) -> None:
+    def _schedule_oom_kill(self, now_ns: int) -> None:
         self.kernel.cancel(self._oom_timer)
         self._oom_timer = 0
         capacity = self.capacity(MEMORY)
         if capacity and self.usage.running:
             time_ns = self.usage.reaches(MEMORY, now_ns, capacity)
             if time_ns < NEVER_NS:
-                self._oom_timer = self.kernel.at(time_ns, self._kill_largest)
+                self._oom_timer = self.kernel.at(time_ns, self._oom_kill)
 
-    def _kill_largest(self) -> None:
+    def _oom_kill(self) -> None:
         """OOM-kill the container with the highest score, as the node's Linux kernel would."""
         self._oom_timer = 0
         now_ns, capacity = self.kernel.now_ns, self.capacity(MEMORY)
         if not self.agent.alive or self.usage.total(MEMORY, now_ns) < capacity:
             return
-        alive = [each for each in self.usage.running.values() if each.used(MEMORY, now_ns)]
-        if not alive:
+        memory_users = [each for each in self.usage.running.values() if each.used(MEMORY, now_ns)]
+        if not memory_users:
             return
-        victim = max(alive, key=lambda each: each.used(MEMORY, now_ns) * 1000 // capacity + oom_score_adjust(each, capacity))
+        # Linux's score: the share of the node's memory in thousandths, plus oom_score_adj.
+        victim = max(memory_users, key=lambda each: each.used(MEMORY, now_ns) * 1000 // capacity + oom_score_adjust(each, capacity))
         name = victim.worker.state.facts.containers[victim.index].name
-        process = 1 + victim.worker.state.containers[victim.index].started_ns % 32767
-        self.agent.event("Warning", "SystemOOM", f"System OOM encountered, victim process: {name}, pid: {process}")
+        pid = 1 + victim.worker.state.containers[victim.index].started_ns % 32767  # made up, but deterministic
+        self.agent.event("Warning", "SystemOOM", f"System OOM encountered, victim process: {name}, pid: {pid}")
         victim.worker.kill_for_memory(victim.index)
-        self.plan()
+        self.reschedule()

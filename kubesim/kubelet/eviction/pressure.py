@@ -19,11 +19,12 @@ REPORTS = {  # condition -> its (reason, message, Event reason) when True, and w
 }
 
 
-def condition_of(name: str, holds: bool, now_ns: int) -> Object:
+def condition_of(name: str, is_true: bool, now_ns: int) -> Object:
     """A pressure condition with upstream's reason and message."""
-    reason, message, _ = REPORTS[name][0 if holds else 1]
+    when_true, when_false = REPORTS[name]
+    reason, message, _ = when_true if is_true else when_false
     now = format_time(now_ns)
-    status = "True" if holds else "False"
+    status = "True" if is_true else "False"
     return {"type": name, "status": status, "lastHeartbeatTime": now, "lastTransitionTime": now, "reason": reason, "message": message}
 
 

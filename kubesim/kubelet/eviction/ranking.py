@@ -33,7 +33,7 @@ class Candidate(NamedTuple):
     priority: int
     is_static: bool
     usages: tuple[Usage, ...]
-    requested: int  # of the whole Pod
+    requested: int  # the whole Pod's request, in bytes
 
     @property
     def used(self) -> int:
@@ -51,13 +51,14 @@ def rank(candidates: Iterable[Candidate]) -> list[Candidate]:
     return sorted(candidates, key=lambda each: (each.used <= each.requested, each.priority, each.requested - each.used, each.order))
 
 
-def message(resource: str, candidate: Candidate, thresholds: Sequence[Threshold], seen: Observations) -> str:
+def message(resource: str, candidate: Candidate, thresholds: Sequence[Threshold], observations: Observations) -> str:
     """The message of an eviction, as upstream words it."""
     text = LOW % resource
     for threshold in thresholds:
         if RESOURCES[threshold.signal] == resource:
-            observation = seen[threshold.signal]
-            text += THRESHOLD % (amount(threshold.least.of(observation.capacity)), amount(max(observation.available, 0)))
+            observation = observations[threshold.signal]
+            minimum = threshold.min_available.of(observation.capacity)
+            text += THRESHOLD % (amount(minimum), amount(max(observation.available, 0)))
             break
     for usage in candidate.usages:
         if usage.used > usage.requested:

@@ -34,9 +34,9 @@ class Threshold(NamedTuple):
     """One eviction threshold. A hard one has a ``grace_ns`` of 0."""
 
     signal: str
-    least: Amount
+    min_available: Amount  # the threshold is met when less than this is available
     grace_ns: int = 0
-    reclaim: Amount = Amount(0)
+    reclaim: Amount = Amount(0)  # evictionMinimumReclaim
 
 
 class Observation(NamedTuple):
@@ -46,12 +46,12 @@ class Observation(NamedTuple):
     capacity: int
 
 
-Observations = Mapping[str, Observation]
+Observations = Mapping[str, Observation]  # by eviction signal
 
 
 @lru_cache(64)  # every cluster parses the defaults
 def parse_amount(field: str, text: str) -> Amount:
-    """A quantity or a percentage. Raises ValueError that names the field."""
+    """Parse a quantity or a percentage. Raises a ValueError that names ``field``."""
     if text.endswith("%"):
         number = text[:-1]
         share = float(number) if number.replace(".", "", 1).isdigit() else -1.0
@@ -65,46 +65,46 @@ def parse_amount(field: str, text: str) -> Amount:
 def parse_thresholds(
     hard: Mapping[str, str], soft: Mapping[str, str], soft_grace: Mapping[str, str], reclaim: Mapping[str, str]
 ) -> tuple[Threshold, ...]:
-    """The thresholds of a kubelet's configuration, in the order of eviction. Raises ValueError that names field and value."""
-    for field, found in (("evictionHard", hard), ("evictionSoft", soft), ("evictionSoftGracePeriod", soft_grace)):
-        for signal in found:
+    """Parse the thresholds of a kubelet configuration into eviction order. Raises a ValueError that names the invalid field."""
+    for field, signals in (("evictionHard", hard), ("evictionSoft", soft), ("evictionSoftGracePeriod", soft_grace)):
+        for signal in signals:
             if signal not in RESOURCES:
                 raise ValueError(f"{field}: {signal!r}: expected one of {', '.join(RESOURCES)}")
     thresholds = []
     for signal in RESOURCES:
-        least_reclaim = parse_amount(f"evictionMinimumReclaim[{signal}]", reclaim.get(signal, "0"))
+        min_reclaim = parse_amount(f"evictionMinimumReclaim[{signal}]", reclaim.get(signal, "0"))
         if signal in hard:
-            thresholds.append(Threshold(signal, parse_amount(f"evictionHard[{signal}]", hard[signal]), 0, least_reclaim))
+            thresholds.append(Threshold(signal, parse_amount(f"evictionHard[{signal}]", hard[signal]), 0, min_reclaim))
         if signal in soft:
             if signal not in soft_grace:
                 raise ValueError(f"evictionSoftGracePeriod: {signal!r}: missing: a soft threshold needs a grace period")
             grace_ns = parse_duration(soft_grace[signal])
             if grace_ns <= 0:
                 raise ValueError(f"evictionSoftGracePeriod[{signal}]: {soft_grace[signal]!r}: expected a positive duration")
-            thresholds.append(Threshold(signal, parse_amount(f"evictionSoft[{signal}]", soft[signal]), grace_ns, least_reclaim))
+            thresholds.append(Threshold(signal, parse_amount(f"evictionSoft[{signal}]", soft[signal]), grace_ns, min_reclaim))
     return tuple(thresholds)
 
 
-def met(thresholds: Iterable[Threshold], seen: Observations, enforce_reclaim: bool = False) -> list[Threshold]:
+def met(thresholds: Iterable[Threshold], observations: Observations, enforce_reclaim: bool = False) -> list[Threshold]:
     """The thresholds that are met. With ``enforce_reclaim``, also those whose minimum reclaim is not reached yet."""
-    found = []
+    met_thresholds = []
     for threshold in thresholds:
-        observation = seen[threshold.signal]
-        least = threshold.least.of(observation.capacity)
+        observation = observations[threshold.signal]
+        least = threshold.min_available.of(observation.capacity)
         if enforce_reclaim:
             least += threshold.reclaim.of(observation.capacity)
         if observation.available < least:
-            found.append(threshold)
-    return found
+            met_thresholds.append(threshold)
+    return met_thresholds
 
 
-def used_at(threshold: Threshold, capacity: int) -> int:
+def usage_at_threshold(threshold: Threshold, capacity: int) -> int:
     """The lowest usage at which a threshold is met."""
-    return capacity - threshold.least.of(capacity) + 1
+    return capacity - threshold.min_available.of(capacity) + 1
 
 
-def first_seen(thresholds: Sequence[Threshold], before: Mapping[Threshold, int], now_ns: int) -> dict[Threshold, int]:
-    """For each of the met thresholds, the time since which it has been met continuously."""
+def met_since(thresholds: Sequence[Threshold], before: Mapping[Threshold, int], now_ns: int) -> dict[Threshold, int]:
+    """Return the time since which each of the met ``thresholds`` has been met. ``before`` is the result of the previous check."""
     return {threshold: before.get(threshold, now_ns) for threshold in thresholds}
 
 

@@ -1,7 +1,8 @@
-"""A node's memory and disk usage over time, as the sum of its containers' usage curves. The time at which it reaches a level is exact.
+"""A node's simulated memory and disk usage over time, from which the eviction manager computes exactly when a threshold is reached.
 
-Only containers with a usage curve are tracked. Images and the ``reserved`` amounts, used by the system or a fault, are added. Images,
-writable layers and emptyDir volumes share one file system.
+A container's usage is a ``Curve``: a piecewise linear function of the time since its start. Containers without a curve use nothing and are
+not tracked. The node's usage is the sum of all curves, plus its images and the ``reserved`` amounts that the system or a fault uses.
+Images, writable layers and emptyDir volumes share one file system.
 """
 
 from collections.abc import Iterator
@@ -13,7 +14,7 @@ MEMORY, DISK = "memory", "ephemeral-storage"
 PAGE_BYTES = 4096  # usage is rounded down to whole pages
 
 
-class Running:
+class TrackedContainer:
     """A running container with usage curves: ``curves`` by resource, and ``volumes`` by the name of an emptyDir."""
 
     __slots__ = ("curves", "index", "started_ns", "volumes", "worker")
@@ -26,16 +27,16 @@ class Running:
         self.volumes = volumes
 
     def used(self, resource: str, time_ns: int) -> int:
-        """What it uses at a time, its volumes not included."""
+        """Return the bytes of a resource that the container uses at a time, not counting its volumes."""
         curve = self.curves.get(resource)
         return 0 if curve is None else curve.at(time_ns - self.started_ns) // PAGE_BYTES * PAGE_BYTES
 
     def in_volumes(self, time_ns: int) -> int:
-        """What it has written into emptyDir volumes."""
+        """Return the bytes that the container has written to emptyDir volumes by a time."""
         return sum(curve.at(time_ns - self.started_ns) // PAGE_BYTES * PAGE_BYTES for curve in self.volumes.values())
 
-    def lines(self, resource: str) -> Iterator[Curve]:
-        """Its curves of a resource, volumes included."""
+    def curves_for(self, resource: str) -> Iterator[Curve]:
+        """Yield the container's curves for a resource. For the disk, that includes the curves of its volumes."""
         if resource in self.curves:
             yield self.curves[resource]
         if resource == DISK:
@@ -43,10 +44,10 @@ class Running:
 
 
 class NodeUsage:
-    """The running containers by (uid, index), in the order in which they started."""
+    """The usage of one node. ``running`` has the tracked containers by (Pod uid, container index), in the order of their starts."""
 
     def __init__(self) -> None:
-        self.running: dict[tuple[str, int], Running] = {}
+        self.running: dict[tuple[str, int], TrackedContainer] = {}
         self.reserved = {MEMORY: 0, DISK: 0}
         self.images_bytes = 0
 
@@ -62,14 +63,14 @@ class NodeUsage:
         return first_at_least(lambda time_ns: self.total(resource, time_ns), self.breaks(resource, from_ns), from_ns, level)
 
     def breaks(self, resource: str, from_ns: int) -> list[int]:
-        """The later times at which the slope of any curve changes."""
-        found = {
+        """Return the sorted times after ``from_ns`` at which the slope of any curve changes."""
+        times = {
             each.started_ns + offset_ns
             for each in self.running.values()
-            for curve in each.lines(resource)
+            for curve in each.curves_for(resource)
             for offset_ns in curve.breaks_after(from_ns - each.started_ns)
         }
-        return sorted(found)
+        return sorted(times)
 
     def is_changing(self, time_ns: int) -> bool:
         """Whether any usage curve still changes after a time."""
@@ -77,9 +78,9 @@ class NodeUsage:
             curve.changes_after(time_ns - each.started_ns)
             for each in self.running.values()
             for resource in (MEMORY, DISK)
-            for curve in each.lines(resource)
+            for curve in each.curves_for(resource)
         )
 
-    def of_pod(self, uid: str) -> list[Running]:
+    def of_pod(self, uid: str) -> list[TrackedContainer]:
         """The containers of one Pod. O(containers with a curve)."""
         return [each for each in self.running.values() if each.worker.uid == uid]

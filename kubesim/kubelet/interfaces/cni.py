@@ -27,7 +27,7 @@ def pod_cidr(node_index: int) -> str:
 
 
 def node_address(node_index: int) -> str:
-    """The address of the n-th node, from 172.16.0.0/12; the last part is never 0 or 255."""
+    """Return the address of the n-th node, from 172.16.0.0/12. Its last octet is never 0 or 255."""
     rest, last = divmod(node_index, 254)
     second, third = divmod(rest, 256)
     return f"172.{16 + second}.{third}.{last + 1}"
@@ -48,35 +48,37 @@ class CniPlugin:
         if not is_plain_ipv4(address):
             raise ValueError(f"podCIDR: {cidr!r}: expected an IPv4 range, for example 10.244.0.0/24")
         size = 1 << (32 - int(bits))
+        # A /24 is the common case, and its addresses are formatted from a string prefix. Other ranges use the integer ``_base``.
         self._prefix = address.rpartition(".")[0] + "." if bits == "24" else ""
         self._base = 0 if self._prefix else int.from_bytes(bytes(map(int, address.split(".")))) & ~(size - 1)
         self._count = size - 3  # without the network, the bridge and the broadcast address
+        # Addresses are stored as offsets from the first one that can be allocated.
         self._next = 0
         self._used: set[int] = set()
-        self._by_owner: dict[str, int] = {}
+        self._by_owner: dict[str, int] = {}  # by the uid of the Pod that owns the sandbox
 
     def add(self, owner: str) -> CniOutcome:
         """Allocate an address for a sandbox, or return the one that it has. O(1) unless the range is nearly full."""
-        known = self._by_owner.get(owner)
-        if known is not None:
-            return self._text(known), ""
+        existing_offset = self._by_owner.get(owner)
+        if existing_offset is not None:
+            return self._address_at(existing_offset), ""
         used = self._used
         if len(used) >= self._count:
-            return "", f"no IP addresses available in range set: {self._text(-1)}-{self._text(self._count - 1)}"
+            return "", f"no IP addresses available in range set: {self._address_at(-1)}-{self._address_at(self._count - 1)}"
         offset = self._next
         while offset in used:
             offset = offset + 1 if offset + 1 < self._count else 0
         self._next = offset + 1 if offset + 1 < self._count else 0
         used.add(offset)
         self._by_owner[owner] = offset
-        return (f"{self._prefix}{offset + FIRST_HOST}" if self._prefix else self._text(offset)), ""
+        return (f"{self._prefix}{offset + FIRST_HOST}" if self._prefix else self._address_at(offset)), ""
 
     def reserve(self, owner: str, address: str) -> None:
         """Mark the address of an existing sandbox as used, if it is in this range."""
         if is_plain_ipv4(address):
             number = int.from_bytes(bytes(map(int, address.split("."))))
             offset = (number & 255 if self._prefix else number - self._base) - FIRST_HOST
-            if 0 <= offset < self._count and offset not in self._used and self._text(offset) == address:
+            if 0 <= offset < self._count and offset not in self._used and self._address_at(offset) == address:
                 self._used.add(offset)
                 self._by_owner[owner] = offset
 
@@ -99,9 +101,9 @@ class CniPlugin:
     @property
     def in_use(self) -> dict[str, str]:
         """The address of each sandbox, in order of allocation."""
-        return {owner: self._text(offset) for owner, offset in self._by_owner.items()}
+        return {owner: self._address_at(offset) for owner, offset in self._by_owner.items()}
 
-    def _text(self, offset: int) -> str:
+    def _address_at(self, offset: int) -> str:
         if self._prefix:
             return f"{self._prefix}{offset + FIRST_HOST}"
         number = self._base + offset + FIRST_HOST

@@ -1,7 +1,7 @@
 """CRI: the RuntimeService and ImageService through which a kubelet uses its container runtime.
 
-A call returns at once, with its outcome and its duration; the caller lets that much virtual time pass. An outcome with an error is a
-failure after that duration. A ``Model`` decides both.
+Unlike a real CRI call, a call here returns at once, with its outcome and its duration. The caller then lets that much virtual time pass. An
+outcome with an error is a failure after that duration. ``simulated.py`` implements both services.
 
 Upstream: k8s.io/cri-api/pkg/apis/runtime/v1 (RuntimeService, ImageService).
 """

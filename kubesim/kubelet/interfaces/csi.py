@@ -14,24 +14,24 @@ from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.client.informer import InformerFactory, looks_at
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.interfaces.csi_in_use import Agents, VolumesInUse
-from kubesim.kubelet.interfaces.csi_resize import FileSystems, claim_key
+from kubesim.kubelet.interfaces.csi_resize import VolumeExpander, claim_key
 from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
-SOURCES = ("persistentVolumeClaim", "ephemeral", "csi", *MIGRATED)
-ENDED = ("Succeeded", "Failed")
-UNATTACHED_SOURCES = ("cephfs", "fc", "glusterfs", "iscsi", "nfs", "rbd", "azureFile")
+SOURCES = ("persistentVolumeClaim", "ephemeral", "csi", *MIGRATED)  # the volume types that may be backed by a CSI driver
+TERMINAL_PHASES = ("Succeeded", "Failed")
+UNATTACHED_SOURCES = ("cephfs", "fc", "glusterfs", "iscsi", "nfs", "rbd", "azureFile")  # in-tree types that need no attachment
 
 
 class CsiPlugin:
-    """The cluster's one ``VolumePlugin``. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``."""
+    """The ``VolumePlugin`` that all kubelets of a cluster share. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``."""
 
     def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
         self._kernel = kernel
         self._factory = factory
-        self._file_systems = FileSystems(kernel, factory, agents)
+        self._expander = VolumeExpander(kernel, factory, agents)
         self._in_use = VolumesInUse(factory, agents)
-        self._awaited: dict[tuple[str, str], list[Callable[[], None]]] = {}
+        self._waiters: dict[tuple[str, str], list[Callable[[], None]]] = {}  # (resource, object key) -> what to call on a change
         self._staged: dict[tuple[str, str], int] = {}  # (node, volume handle) -> when staging is complete
         self._published: dict[tuple[str, str], int] = {}  # (Pod uid, volume name) -> when publishing is complete
         self._started = False
@@ -42,24 +42,28 @@ class CsiPlugin:
         return dict.fromkeys((*SOURCES, *UNATTACHED_SOURCES), self)
 
     def set_up(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> str:
-        """Return "" if the volume is mounted. Otherwise return what it waits for, and call ``done()`` once when that may have changed."""
-        self._start()
-        found = self._find(pod, volume, node_name, done)
-        if isinstance(found, str):
-            return found
-        return self._mount(pod, volume, node_name, found, done)
+        """Try to mount a volume, and return "" if it is mounted.
+
+        Otherwise return a description of what is missing, and call ``done()`` once when it is worth trying again.
+        """
+        self._start_informers()
+        resolved = self._resolve_attached(pod, volume, node_name, done)
+        if isinstance(resolved, str):
+            return resolved
+        return self._mount(pod, volume, node_name, resolved, done)
 
     def adopt(self, pod: Object, volume: Object, node_name: str) -> None:
-        """Note a volume that a running Pod has mounted already, so that it is released when the Pod ends."""
-        self._start()
-        found, uid = self._source(pod, volume, lambda: None), pod["metadata"]["uid"]
-        if isinstance(found, CsiVolume):
-            self._in_use.take(node_name, unique_name(found), uid, is_reported=True)
-            self._staged[node_name, found.handle] = self._published[uid, volume["name"]] = self._kernel.now_ns
-            self._file_systems.use(pod, volume, node_name)
+        """Record a volume that a running Pod has mounted already, so that it is released when the Pod ends."""
+        self._start_informers()
+        resolved = self._resolve_volume(pod, volume, lambda: None)
+        uid = pod["metadata"]["uid"]
+        if isinstance(resolved, CsiVolume):
+            self._in_use.add_user(node_name, unique_name(resolved), uid, is_reported=True)
+            self._staged[node_name, resolved.handle] = self._published[uid, volume["name"]] = self._kernel.now_ns
+            self._expander.add_mount(pod, volume, node_name)
 
-    def _source(self, pod: Object, volume: Object, done: Callable[[], None]) -> CsiVolume | str | None:
-        """The CSI volume behind a Pod's volume; None if it needs no driver; or a message that says what is missing."""
+    def _resolve_volume(self, pod: Object, volume: Object, done: Callable[[], None]) -> CsiVolume | str | None:
+        """Return the CSI volume behind a Pod's volume, None if it needs no driver, or a message that says what is missing."""
         name = volume["name"]
         spec: Object = volume
         if "persistentVolumeClaim" in volume or "ephemeral" in volume:
@@ -67,50 +71,55 @@ class CsiPlugin:
             claim_name = key.partition("/")[2]
             claim = self._factory.informer(CLAIMS).objects.get(key)
             if claim is None or (claim.get("status") or {}).get("phase") != "Bound":
-                return self._wait(CLAIMS, key, done, f'its volume "{name}": the claim "{claim_name}" is not bound')
+                return self._retry_on_change(CLAIMS, key, done, f'its volume "{name}": the claim "{claim_name}" is not bound')
             volume_name = claim["spec"]["volumeName"]
             persistent = self._factory.informer(VOLUMES).objects.get(volume_name)
             if persistent is None:
-                return self._wait(VOLUMES, volume_name, done, f'its volume "{name}": the volume {volume_name} does not exist')
+                return self._retry_on_change(VOLUMES, volume_name, done, f'its volume "{name}": the volume {volume_name} does not exist')
             spec = persistent["spec"]
         return csi_volume(spec)
 
-    def _find(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> CsiVolume | str | None:
-        """Like ``_source``, but the volume must also be attached to the node."""
-        found, name = self._source(pod, volume, done), volume["name"]
-        if not isinstance(found, CsiVolume):
-            return found
-        attachment_key = attachment_name(found, node_name)
+    def _resolve_attached(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> CsiVolume | str | None:
+        """Like ``_resolve_volume``, but the volume must also be attached to the node."""
+        resolved = self._resolve_volume(pod, volume, done)
+        name = volume["name"]
+        if not isinstance(resolved, CsiVolume):
+            return resolved
+        attachment_key = attachment_name(resolved, node_name)
         attachment = self._factory.informer(ATTACHMENTS).objects.get(attachment_key)
         if attachment is None or not (attachment.get("status") or {}).get("attached"):
-            return self._wait(ATTACHMENTS, attachment_key, done, f'its volume "{name}" to be attached to {node_name}')
-        return found
+            return self._retry_on_change(ATTACHMENTS, attachment_key, done, f'its volume "{name}" to be attached to {node_name}')
+        return resolved
 
-    def _mount(self, pod: Object, volume: Object, node_name: str, found: CsiVolume | None, done: Callable[[], None]) -> str:
+    def _mount(self, pod: Object, volume: Object, node_name: str, resolved: CsiVolume | None, done: Callable[[], None]) -> str:
         """Stage and publish the volume. Returns as ``set_up``."""
-        if found is None:
+        if resolved is None:
             return ""
-        now_ns, key = self._kernel.now_ns, (pod["metadata"]["uid"], volume["name"])
-        driver = storage_driver(self._factory.informer(DRIVERS).objects.get(found.driver))
+        now_ns = self._kernel.now_ns
+        uid = pod["metadata"]["uid"]
+        key = (uid, volume["name"])
+        driver = storage_driver(self._factory.informer(DRIVERS).objects.get(resolved.driver))
         for operation, step in (("stage", "MountDevice"), ("publish", "SetUp")):
             if operation in driver.errors and key not in self._published:
-                why = f"rpc error: code = Internal desc = {driver.errors[operation]}"
-                return self._wait(DRIVERS, found.driver, done, f'MountVolume.{step} failed for volume "{found.handle}" : {why}')
+                error = f"rpc error: code = Internal desc = {driver.errors[operation]}"
+                message = f'MountVolume.{step} failed for volume "{resolved.handle}" : {error}'
+                return self._retry_on_change(DRIVERS, resolved.driver, done, message)
         if key not in self._published:
-            self._in_use.take(node_name, unique_name(found), key[0])
-        staged_ns = self._staged.setdefault((node_name, found.handle), now_ns + driver.times_ns["stage"])
+            self._in_use.add_user(node_name, unique_name(resolved), uid)
+        staged_ns = self._staged.setdefault((node_name, resolved.handle), now_ns + driver.times_ns["stage"])
         due_ns = self._published.setdefault(key, max(staged_ns, now_ns) + driver.times_ns["publish"])
         if due_ns <= now_ns:
-            self._file_systems.use(pod, volume, node_name)
+            self._expander.add_mount(pod, volume, node_name)
             return ""
         self._kernel.at(due_ns, done)
         return f'its volume "{volume["name"]}" to be mounted'
 
-    def _wait(self, resource: str, key: str, done: Callable[[], None], why: str) -> str:
-        self._awaited.setdefault((resource, key), []).append(done)
-        return why
+    def _retry_on_change(self, resource: str, key: str, done: Callable[[], None], message: str) -> str:
+        """Arrange for ``done()`` to be called when an object changes, and return ``message``."""
+        self._waiters.setdefault((resource, key), []).append(done)
+        return message
 
-    def _start(self) -> None:
+    def _start_informers(self) -> None:
         """Start the watches of claims, volumes, attachments and drivers, which a cluster without volumes never needs."""
         if self._started:
             return
@@ -127,7 +136,7 @@ class CsiPlugin:
                 source = (old["spec"]["source"].get("inlineVolumeSpec") or {}).get("csi") or {}
                 name = old["spec"]["source"].get("persistentVolumeName", "")
                 self._staged.pop((old["spec"]["nodeName"], source.get("volumeHandle", name)), None)
-            for done in self._awaited.pop((resource, key), ()):
+            for done in self._waiters.pop((resource, key), ()):
                 done()
 
         return on_change
@@ -135,14 +144,14 @@ class CsiPlugin:
     @looks_at("status.phase")
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
         """Release the volumes of a Pod that has finished or was deleted."""
-        if old is None or not self._published or (new is not None and (new.get("status") or {}).get("phase") not in ENDED):
+        if old is None or not self._published or (new is not None and (new.get("status") or {}).get("phase") not in TERMINAL_PHASES):
             return
         uid, volumes = old["metadata"]["uid"], old["spec"].get("volumes") or ()
         if any((uid, volume["name"]) in self._published for volume in volumes):
-            self._file_systems.leave(old)
-            self._in_use.leave(old["spec"]["nodeName"], uid)
+            self._expander.remove_pod(old)
+            self._in_use.remove_pod(old["spec"]["nodeName"], uid)
             for volume in volumes:
                 self._published.pop((uid, volume["name"]), None)
 
 
-CsiDoor = CsiPlugin  # its name until 0.3.0
+CsiDoor = CsiPlugin  # the class's name up to release 0.3.0

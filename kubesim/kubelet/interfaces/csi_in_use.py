@@ -15,7 +15,7 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent
 
-Agents = Callable[[str], "NodeAgent | None"]
+Agents = Callable[[str], "NodeAgent | None"]  # looks up a node's simulated kubelet by name
 
 
 class VolumesInUse:
@@ -24,11 +24,11 @@ class VolumesInUse:
     def __init__(self, factory: InformerFactory, agents: Agents) -> None:
         self._factory = factory
         self._agents = agents
-        self._users: dict[str, dict[str, dict[str, None]]] = {}
+        self._users: dict[str, dict[str, dict[str, None]]] = {}  # node -> volume -> the uids of its Pods, as an ordered set
         self._unreported: dict[str, None] = {}  # nodes with a change that they could not report yet
         self._is_watched = False
 
-    def take(self, node: str, volume: str, uid: str, is_reported: bool = False) -> None:
+    def add_user(self, node: str, volume: str, uid: str, is_reported: bool = False) -> None:
         """Record that a Pod uses a volume. With ``is_reported``, the Node's status lists it already."""
         volumes = self._users.setdefault(node, {})
         is_new = volume not in volumes
@@ -36,10 +36,15 @@ class VolumesInUse:
         if is_new and not is_reported:
             self._report(node)
 
-    def leave(self, node: str, uid: str) -> None:
+    def remove_pod(self, node: str, uid: str) -> None:
         """Release all volumes of a Pod."""
         volumes = self._users.get(node, {})
-        unused = {volume: users for volume, users in volumes.items() if users.pop(uid, 0) != 0 and not users}
+        unused = []
+        for volume, users in volumes.items():
+            if uid in users:
+                del users[uid]
+                if not users:
+                    unused.append(volume)
         for volume in unused:
             del volumes[volume]
         if unused:

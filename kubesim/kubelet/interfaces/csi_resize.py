@@ -13,7 +13,7 @@ from kubesim.types import Object
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 PENDING, IN_PROGRESS = "NodeResizePending", "NodeResizeInProgress"
 CONDITIONS = ("Resizing", "FileSystemResizePending")
-GROW_NS = 100 * MILLISECOND
+EXPANSION_NS = 100 * MILLISECOND
 
 
 def claim_key(pod: Object, volume: Object) -> str:
@@ -23,18 +23,18 @@ def claim_key(pod: Object, volume: Object) -> str:
     return f"{pod['metadata']['namespace']}/{name}"
 
 
-class FileSystems:
-    """Tracks which Pods have each claim mounted, and expands the claims that wait for a node."""
+class VolumeExpander:
+    """Tracks which Pods have each claim mounted, and expands the file systems of claims in the state NodeResizePending."""
 
     def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
         self._kernel = kernel
         self._factory = factory
         self._agents = agents
         self._users: dict[str, dict[str, tuple[Object, str]]] = {}  # claim -> uid of a Pod -> (Pod, node)
-        self._busy: set[str] = set()  # the claims that are being expanded; never iterated
+        self._expanding: set[str] = set()  # the claims that are being expanded
         self._is_watched = False
 
-    def use(self, pod: Object, volume: Object, node: str) -> None:
+    def add_mount(self, pod: Object, volume: Object, node: str) -> None:
         """Record that a Pod has mounted a volume."""
         if "persistentVolumeClaim" not in volume and "ephemeral" not in volume:
             return
@@ -46,7 +46,7 @@ class FileSystems:
         else:
             self._expand_if_pending(key)
 
-    def leave(self, pod: Object) -> None:
+    def remove_pod(self, pod: Object) -> None:
         """Forget the mounts of a Pod."""
         for volume in pod["spec"].get("volumes") or ():
             if "persistentVolumeClaim" in volume or "ephemeral" in volume:
@@ -59,18 +59,18 @@ class FileSystems:
             self._expand_if_pending(key)
 
     def _expand_if_pending(self, key: str) -> None:
-        """Start expanding the file system of a claim that waits for that, on the node of its first Pod."""
+        """If a claim awaits the expansion of its file system, start that on the node of the first Pod that mounts it."""
         claim, users = self._factory.informer(CLAIMS).objects.get(key), self._users.get(key)
-        if claim is None or not users or _resize_status(claim) not in (PENDING, IN_PROGRESS) or key in self._busy:
+        if claim is None or not users or _resize_status(claim) not in (PENDING, IN_PROGRESS) or key in self._expanding:
             return
-        self._busy.add(key)
+        self._expanding.add(key)
         pod, node = next(iter(users.values()))
         status = {**claim["status"], "allocatedResourceStatuses": {"storage": IN_PROGRESS}}
         self._factory.link.send(update(CLAIMS, {**claim, "status": status}, "status"))
-        self._kernel.after(GROW_NS, self._finish_expansion, key, pod, node)
+        self._kernel.after(EXPANSION_NS, self._finish_expansion, key, pod, node)
 
     def _finish_expansion(self, key: str, pod: Object, node: str) -> None:
-        self._busy.discard(key)
+        self._expanding.discard(key)
         claim = self._factory.informer(CLAIMS).objects.get(key)
         volume = None if claim is None else self._factory.informer(VOLUMES).objects.get(claim["spec"]["volumeName"])
         if claim is None or volume is None or _resize_status(claim) not in (PENDING, IN_PROGRESS):
@@ -89,5 +89,5 @@ class FileSystems:
 
 
 def _resize_status(claim: Object) -> str:
-    step: str = ((claim.get("status") or {}).get("allocatedResourceStatuses") or {}).get("storage", "")
-    return step
+    resize_status: str = ((claim.get("status") or {}).get("allocatedResourceStatuses") or {}).get("storage", "")
+    return resize_status

@@ -1,8 +1,9 @@
-"""The simulated container runtime of one node. It implements both CRI services, with durations and errors from a ``Model``.
+"""The simulated container runtime of one node. It implements both CRI services; a configurable ``Model`` supplies durations and errors.
 
-Images are pulled one at a time in order (serializeImagePulls, upstream's default), or in parallel. A second pull of an image in flight
-shares the transfer: it only resolves the tag, and ends no earlier than the first. A container ID is a hash of the Pod's uid, the
-container's name and the attempt, so it is the same in every run.
+Calls return at once with the duration that the operation will take in virtual time. Images are pulled one at a time in order
+(serializeImagePulls, upstream's default), or in parallel. A second pull of an image in flight shares the transfer: it only resolves the
+tag, and ends no earlier than the first. A container ID is a hash of the Pod's uid, the container's name and the attempt, so it is the same
+in every run.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,10 +23,10 @@ from kubesim.types import Object
 
 RUNTIME_NAME = "containerd"
 TERM_GRACE_NS_MIN = 2 * SECOND  # upstream gives every container this long between TERM and KILL
-KILLED = 137
+KILLED_EXIT_CODE = 137
 RECORDS_MAX = 4096
 
-_record = lru_cache(RECORDS_MAX)(ImageRecord)  # the nodes of a cluster have the same few images
+_shared_record = lru_cache(RECORDS_MAX)(ImageRecord)  # the nodes of a cluster have the same few images
 
 
 class SimulatedImages:
@@ -41,16 +42,16 @@ class SimulatedImages:
     ) -> None:
         self._model = model
         self._stream = stream
-        self._refs = refs  # shared by all nodes of a cluster
+        self._refs = refs  # the cache of ``image_ref``, shared by all nodes of a cluster
         self._serialize = serialize
         self._errors = {} if errors is None else errors  # injected pull errors by image pattern; also shared
-        self.slowness = 1
-        self._ready_ns: dict[str, int] = {}
+        self.slowness = 1  # a factor on all durations, raised by the slow-disk fault
+        self._ready_ns: dict[str, int] = {}  # by image: when its pull completes
         self._records: dict[str, ImageRecord] = {}
         self._busy_until_ns = 0
         self._last_used_ns: dict[str, int] = {}
         self.total_bytes = 0  # including the images being pulled
-        self.changed = False
+        self.changed = False  # an image was added or removed; the kubelet resets this when it schedules a status update
 
     def has_image(self, image: str, now_ns: int) -> bool:
         """Whether the image's pull has completed."""
@@ -68,29 +69,29 @@ class SimulatedImages:
 
     def pull_image(self, image: str, now_ns: int) -> PullOutcome:
         """Queue a pull, and return the outcome that it will have."""
-        found = self._model.image(image)
+        registry_image = self._model.image(image)
         if self._errors:
             error = next((text for pattern, text in self._errors.items() if fnmatchcase(image, pattern)), "")
-            found = found._replace(error=error or found.error)
+            registry_image = registry_image._replace(error=error or registry_image.error)
         start_ns = self._busy_until_ns if self._serialize and self._busy_until_ns > now_ns else now_ns
         ready_ns = self._ready_ns.get(image)
-        duration_ns = round(self._model.pull_ns(self._stream, found, ready_ns is not None) * self.slowness)
+        duration_ns = round(self._model.pull_ns(self._stream, registry_image, ready_ns is not None) * self.slowness)
         end_ns = start_ns + duration_ns
         if ready_ns is not None and ready_ns > end_ns:
             end_ns = ready_ns
         self._busy_until_ns = max(self._busy_until_ns, end_ns)
-        if not found.error and ready_ns is None:
+        if not registry_image.error and ready_ns is None:
             self._ready_ns[image] = end_ns
-            self._records[image] = _record(image, found.size_bytes)
-            self.total_bytes += found.size_bytes
+            self._records[image] = _shared_record(image, registry_image.size_bytes)
+            self.total_bytes += registry_image.size_bytes
             self.changed = True
-        return found.error, found.size_bytes, start_ns - now_ns, end_ns - start_ns
+        return registry_image.error, registry_image.size_bytes, start_ns - now_ns, end_ns - start_ns
 
     def preload(self, image: str, size_bytes: int) -> None:
-        """Note an image that the node has already."""
+        """Record an image that is on the node already, without pulling it."""
         if image not in self._ready_ns:
             self._ready_ns[image] = 0
-            self._records[image] = _record(image, size_bytes)
+            self._records[image] = _shared_record(image, size_bytes)
             self.total_bytes += size_bytes
 
     def remove_image(self, image: str) -> None:
@@ -100,11 +101,11 @@ class SimulatedImages:
             self._last_used_ns.pop(image, None)
             self.changed = True
 
-    def used(self, image: str, now_ns: int) -> None:
+    def mark_used(self, image: str, now_ns: int) -> None:
         """Record when an image was last used, because one of its containers was removed."""
         self._last_used_ns[image] = now_ns
 
-    def unused(self, now_ns: int) -> list[Unused]:
+    def gc_candidates(self, now_ns: int) -> list[Unused]:
         """All pulled images, with the times that garbage collection needs. The caller filters out those in use. O(images)."""
         return [
             Unused(name, self._records[name].size_bytes, self._last_used_ns.get(name, 0), ready_ns)
@@ -122,7 +123,7 @@ class SimulatedImages:
         present = [record for name, record in self._records.items() if self._ready_ns[name] <= now_ns]
         return sorted(present, key=lambda record: (-record.size_bytes, record.name))
 
-    def abort(self, now_ns: int) -> None:
+    def abort_pulls(self, now_ns: int) -> None:
         """Drop the pulls in flight, because the node has lost power."""
         self._busy_until_ns = 0
         for image in [name for name, ready_ns in self._ready_ns.items() if ready_ns > now_ns]:
@@ -150,10 +151,10 @@ class SimulatedRuntime:
         self._stream = stream
         self._network = network
         self._host_ip = host_ip
-        self.slowness = 1
+        self.slowness = 1  # a factor on the durations of sandbox creation and container starts, raised by the slow-disk fault
         self.behaviours: dict[str, PodBehaviour] = {}  # by uid, for the Pods whose behaviour is not the default
 
-    def adopt(self, uid: str, behaviour: PodBehaviour) -> None:
+    def set_behaviour(self, uid: str, behaviour: PodBehaviour) -> None:
         """Set the behaviour of a Pod's containers."""
         if behaviour.is_plain:
             self.behaviours.pop(uid, None)
@@ -191,5 +192,5 @@ class SimulatedRuntime:
         hook_ns = min(hook_ns, grace_ns)
         allowed_ns = max(grace_ns - hook_ns, TERM_GRACE_NS_MIN)
         if delay_ns > allowed_ns:
-            return KILLED, "Error", hook_ns + allowed_ns
+            return KILLED_EXIT_CODE, "Error", hook_ns + allowed_ns
         return code, "Completed" if code == 0 else "Error", hook_ns + delay_ns

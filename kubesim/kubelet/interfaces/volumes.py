@@ -12,7 +12,7 @@ Upstream: pkg/kubelet/volumemanager, pkg/volume/{emptydir,configmap,secret,proje
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from kubesim.kubelet.facts import Need
+from kubesim.kubelet.facts import ObjectRef
 from kubesim.types import Object
 
 LINES_MAX = 100_000  # per read
@@ -27,7 +27,7 @@ class Line(NamedTuple):
 
 
 class _Writer:
-    """Writes ``text`` at ``start_ns + k * period_ns``, until it is closed."""
+    """A periodic source of lines: it writes ``text`` at ``start_ns + k * period_ns``, until it is closed."""
 
     __slots__ = ("period_ns", "start_ns", "stop_ns", "text")
 
@@ -49,7 +49,7 @@ class _Writer:
 
 
 class File:
-    """A file of single and periodic lines, which are read in time order."""
+    """A simulated file, made of individually appended lines and of periodic writers. Lines are read in time order."""
 
     __slots__ = ("_single", "_writers")
 
@@ -99,7 +99,10 @@ class EmptyDirs:
 
 
 def locate(container: Object, path: str, volumes: tuple[str, ...]) -> tuple[str, str] | None:
-    """Resolve a path in a container to (volume, path within it), by the longest matching mount. None unless that is one of ``volumes``."""
+    """Resolve a path in a container to (volume name, path within the volume), using the longest matching mount path.
+
+    Return None if no mount matches, or if the mount's volume is not one of ``volumes``.
+    """
     best: Object | None = None
     for mount in container.get("volumeMounts") or ():
         root = mount["mountPath"].rstrip("/")
@@ -111,38 +114,41 @@ def locate(container: Object, path: str, volumes: tuple[str, ...]) -> tuple[str,
     return best["name"], f"{best.get('subPath', '')}/{inside}".replace("//", "/").strip("/")
 
 
-class Missing(NamedTuple):
-    """A ConfigMap or Secret, or a key in one, that a Pod waits for, with upstream's message."""
+class MissingObject(NamedTuple):
+    """A ConfigMap or Secret that a Pod waits for, because it or one of its keys is missing. ``key`` is its namespace/name."""
 
     message: str
     resource: str
     key: str
 
 
-def missing_of(needs: tuple[Need, ...], namespace: str, caches: Mapping[str, Mapping[str, Object]]) -> list[Missing]:
-    """The needs that are not met, in spec order and without duplicates. ``caches`` has the objects by resource and key."""
-    found: dict[str, Missing] = {}
-    for need in needs:
-        key = f"{namespace}/{need.name}"
-        obj = caches[need.resource].get(key)
-        singular = need.resource[:-1]
+def find_missing_objects(refs: tuple[ObjectRef, ...], namespace: str, caches: Mapping[str, Mapping[str, Object]]) -> list[MissingObject]:
+    """Return the references that cannot be resolved, in spec order and without duplicates.
+
+    ``caches`` has the existing objects, by resource and then by namespace/name.
+    """
+    missing: dict[str, MissingObject] = {}
+    for ref in refs:
+        key = f"{namespace}/{ref.name}"
+        obj = caches[ref.resource].get(key)
+        singular = ref.resource[:-1]
         if obj is None:
-            message = f'{singular} "{need.name}" not found'
-        elif need.key and need.key not in (obj.get("data") or {}) and need.key not in (obj.get("binaryData") or {}):
+            message = f'{singular} "{ref.name}" not found'
+        elif ref.key and ref.key not in (obj.get("data") or {}) and ref.key not in (obj.get("binaryData") or {}):
             message = (
-                f"references non-existent {'config' if singular == 'configmap' else 'secret'} key: {need.key}"
-                if need.volume
-                else f"couldn't find key {need.key} in {'ConfigMap' if singular == 'configmap' else 'Secret'} {key}"
+                f"references non-existent {'config' if singular == 'configmap' else 'secret'} key: {ref.key}"
+                if ref.volume
+                else f"couldn't find key {ref.key} in {'ConfigMap' if singular == 'configmap' else 'Secret'} {key}"
             )
         else:
             continue
-        text = f'MountVolume.SetUp failed for volume "{need.volume}" : {message}' if need.volume else message
-        found.setdefault(text, Missing(text, need.resource, key))
-    return list(found.values())
+        text = f'MountVolume.SetUp failed for volume "{ref.volume}" : {message}' if ref.volume else message
+        missing.setdefault(text, MissingObject(text, ref.resource, key))
+    return list(missing.values())
 
 
-def unserved_reason(volume: Object, namespace: str) -> str:
-    """Say what a volume without a plugin waits for."""
+def no_plugin_message(volume: Object, namespace: str) -> str:
+    """Return the message that explains why a volume that no plugin handles is not mounted."""
     name = volume["name"]
     claim = volume.get("persistentVolumeClaim")
     if claim is not None:

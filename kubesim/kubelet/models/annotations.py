@@ -11,37 +11,38 @@ from kubesim.kubelet.models.contract import ContainerBehaviour, PodBehaviour
 from kubesim.kubelet.models.settings import SETTINGS, apply_setting
 
 PREFIX = "kubesim.dev/"
-PLAIN = PodBehaviour(ContainerBehaviour(), {})
+PLAIN = PodBehaviour(ContainerBehaviour(), {})  # shared by all Pods that have no settings
 PLAIN.is_plain = True
 
 
-def behaviour_of(annotations: dict[str, str] | None, first: str = "") -> PodBehaviour:
-    """The behaviour that annotations specify, or PLAIN if none does. ``first`` is the name of the Pod's first regular container."""
+def behaviour_of(annotations: dict[str, str] | None, first_container: str = "") -> PodBehaviour:
+    """Return the behaviour that a Pod's annotations specify, or ``PLAIN`` if they contain no setting."""
     if not annotations:
         return PLAIN
-    ours = sorted((key[len(PREFIX) :], text) for key, text in annotations.items() if key.startswith(PREFIX))
-    if not ours:
-        return PLAIN
-    found = [(f"{name}.{first}" if first and name.startswith("usage-") and "." not in name else name, text) for name, text in ours]
-    found = [(name, text) for name, text in found if name.partition(".")[0] in SETTINGS]
-    return behaviour_by(((*_split(name), text) for name, text in found), f"annotation {PREFIX}") if found else PLAIN
+    entries = sorted((key[len(PREFIX) :], text) for key, text in annotations.items() if key.startswith(PREFIX))
+    settings = []
+    for name, text in entries:
+        setting, dot, container = name.partition(".")
+        if setting.startswith("usage-") and not dot:
+            container = first_container
+        if setting in SETTINGS:
+            settings.append((setting, container, text))
+    return _build_behaviour(settings, f"annotation {PREFIX}") if settings else PLAIN
 
 
-def _split(name: str) -> tuple[str, str]:
-    setting, _, container = name.partition(".")
-    return setting, container
+def _build_behaviour(settings: Iterable[tuple[str, str, str]], origin: str) -> PodBehaviour:
+    """Build a behaviour from (setting, container name or "", value) tuples.
 
-
-def behaviour_by(settings: Iterable[tuple[str, str, str]], origin: str) -> PodBehaviour:
-    """Build a behaviour from (setting, container or "", value). Container settings override general ones. ``origin`` prefixes problems."""
+    Settings for one container override those for all containers. Each message about an invalid value begins with ``origin``.
+    """
     default = ContainerBehaviour()
     problems: list[str] = []
     by_container: dict[str, ContainerBehaviour] = {}
-    for setting, container, text in sorted(settings, key=lambda each: bool(each[1])):
+    for setting, container, text in sorted(settings, key=lambda each: bool(each[1])):  # those for all containers first
         behaviour = by_container.setdefault(container, default.copy()) if container else default
         try:
             apply_setting(behaviour, setting, text)
-            behaviour.given += (setting,)
+            behaviour.explicit_settings += (setting,)
         except ValueError as error:
             problems.append(f"{origin}{setting}: {text!r} is not understood: {error}")
     return PodBehaviour(default, by_container, tuple(problems))

@@ -1,4 +1,6 @@
-"""The ``Behavior`` custom resource, which applies the settings of ``kubesim.dev`` annotations to all Pods that it selects.
+"""The ``Behavior`` custom resource, which scripts how the simulated containers of the selected Pods behave.
+
+It has the same effect as putting ``kubesim.dev/...`` annotations on each of these Pods:
 
     apiVersion: kubesim.dev/v1alpha1
     kind: Behavior
@@ -9,8 +11,8 @@
       crashLoop: always 10s
       usageMemory: 50Mi+1Mi/s
 
-Its fields are the settings of ``settings.py`` in camel case. Of several Behaviors the last by name wins, and a Pod's own annotations
-override them all. Creating, changing or deleting a Behavior also affects running Pods.
+Its fields are the settings of ``settings.py`` in camel case. If several Behaviors set the same field, the last by name wins, and a Pod's
+own annotations override them all. Creating, changing or deleting a Behavior also affects running Pods.
 """
 
 import re
@@ -25,7 +27,7 @@ from kubesim.kubelet.models.contract import ContainerBehaviour
 from kubesim.kubelet.models.settings import SETTINGS, apply_setting
 from kubesim.types import Object
 
-FIELDS = {re.sub("-(.)", lambda match: match[1].upper(), setting): setting for setting in SETTINGS}
+FIELDS = {re.sub("-(.)", lambda match: match[1].upper(), setting): setting for setting in SETTINGS}  # "runFor" -> "run-for"
 SELECTOR = mapping(namespaces=TEXTS, matchLabels=TEXT_BY_TEXT, matchExpressions=listing(LABEL_REQUIREMENT))
 DEFINITION = definition(
     "Behavior",
@@ -55,8 +57,8 @@ class _Rule(NamedTuple):
     annotations: dict[str, str]
 
     def selects(self, metadata: Object) -> bool:
-        in_place = not self.namespaces or metadata["namespace"] in self.namespaces
-        return in_place and self.selector.matches(metadata.get("labels") or {})
+        in_namespace = not self.namespaces or metadata["namespace"] in self.namespaces
+        return in_namespace and self.selector.matches(metadata.get("labels") or {})
 
 
 def _rule_of(behavior: Object) -> _Rule:
@@ -75,9 +77,9 @@ def _rule_of(behavior: Object) -> _Rule:
 class Behaviors:
     """The Behaviors of a cluster. They are watched once their CRD is established."""
 
-    def __init__(self, factory: InformerFactory, reconsider: Callable[[Callable[[Object], bool]], None]) -> None:
+    def __init__(self, factory: InformerFactory, refresh_pods: Callable[[Callable[[Object], bool]], None]) -> None:
         self._factory = factory
-        self._reconsider = reconsider  # re-evaluates the running Pods whose metadata match
+        self._refresh_pods = refresh_pods  # takes a predicate on metadata, and recomputes the behaviour of the Pods that match
         self._rules: dict[str, _Rule] = {}
 
     def start(self) -> None:
@@ -89,16 +91,16 @@ class Behaviors:
     def annotated(self, pod: Object) -> Object:
         """The Pod with the annotations of all Behaviors that select it; the same object if none does. O(Behaviors)."""
         metadata = pod["metadata"]
-        found: dict[str, str] = {}
+        from_rules: dict[str, str] = {}
         for name in sorted(self._rules):
             rule = self._rules[name]
             if rule.selects(metadata):
-                found.update(rule.annotations)
-        if not found:
+                from_rules.update(rule.annotations)
+        if not from_rules:
             return pod
-        own: dict[str, Any] = metadata.get("annotations") or {}
-        inherited = {key: text for key, text in found.items() if _setting(key) not in own}
-        return {**pod, "metadata": {**metadata, "annotations": {**inherited, **own}}}
+        pod_annotations: dict[str, Any] = metadata.get("annotations") or {}
+        inherited = {key: text for key, text in from_rules.items() if _without_container(key) not in pod_annotations}
+        return {**pod, "metadata": {**metadata, "annotations": {**inherited, **pod_annotations}}}
 
     def _on_change(self, old: Object | None, new: Object | None) -> None:
         name = (new or old or {})["metadata"]["name"]
@@ -106,10 +108,10 @@ class Behaviors:
         after = None if new is None else _rule_of(new)
         if after is not None:
             self._rules[name] = after
-        self._reconsider(lambda metadata: any(rule is not None and rule.selects(metadata) for rule in (before, after)))
+        self._refresh_pods(lambda metadata: any(rule is not None and rule.selects(metadata) for rule in (before, after)))
 
 
-def _setting(key: str) -> str:
+def _without_container(key: str) -> str:
     """An annotation's key without its container suffix."""
     prefix, _, setting = key.partition("/")
     return f"{prefix}/{setting.partition('.')[0]}"

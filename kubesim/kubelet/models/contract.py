@@ -1,6 +1,7 @@
-"""The ``Model`` interface: it decides how long operations on a node take, and how containers behave.
+"""The ``Model`` interface, which decides how long operations on a simulated node take and how its containers behave.
 
-All nodes of a cluster share one model. Durations are nanoseconds.
+Simulated containers execute nothing. The kubelet asks the model instead when a container exits, what its probes return, and so on. A
+``PodBehaviour`` is the script for one Pod, parsed from its ``kubesim.dev/...`` annotations. Durations are nanoseconds.
 """
 
 from typing import Any, NamedTuple, Protocol
@@ -8,7 +9,7 @@ from typing import Any, NamedTuple, Protocol
 from kubesim.api.curve import Curve
 from kubesim.kernel.rng import Stream
 from kubesim.kubelet.facts import ContainerFacts
-from kubesim.kubelet.models.distribution import Distribution, Drawn
+from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution
 from kubesim.types import Object
 
 
@@ -20,7 +21,7 @@ class Image(NamedTuple):
 
 
 class Writes(NamedTuple):
-    """A container adds ``text`` to the file at ``path`` every ``period_ns``."""
+    """A container appends the line ``text`` to the file at ``path`` every ``period_ns``."""
 
     path: str
     period_ns: int
@@ -36,7 +37,7 @@ class Answer(NamedTuple):
 
 
 class Crashes(NamedTuple):
-    """The first ``starts`` starts of a container end ``after_ns`` later with ``code``."""
+    """A crash loop: for its first ``starts`` starts, a container exits with ``code`` after running for ``after_ns``."""
 
     starts: int
     after_ns: int
@@ -44,25 +45,28 @@ class Crashes(NamedTuple):
 
 
 class ContainerBehaviour:
-    """The parsed ``kubesim.dev`` settings of one container. None selects the model's default; in ``ready_after_ns`` it means never."""
+    """The parsed ``kubesim.dev`` settings of one container.
+
+    A value of None selects the model's default, except in ``ready_after_ns``, where it means that the container never becomes ready.
+    """
 
     __slots__ = (
-        "crashes", "exit_codes", "given", "live_for_ns", "ready_after_ns", "run_for_ns", "start_delay_ns", "stop_delay_ns",
+        "crashes", "exit_codes", "explicit_settings", "live_for_ns", "ready_after_ns", "run_for_ns", "start_delay_ns", "stop_delay_ns",
         "stop_exit_code", "tails", "usage", "volumes", "writes",
     )  # fmt: skip
 
     def __init__(self) -> None:
-        self.given: tuple[str, ...] = ()  # the settings that annotations made; they take precedence over the container's command
-        self.run_for_ns: Drawn | None = None
+        self.explicit_settings: tuple[str, ...] = ()  # the names of the annotated settings; they override the container's command
+        self.run_for_ns: IntOrDistribution | None = None
         self.exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
         self.crashes: Crashes | None = None
-        self.ready_after_ns: Any = 0  # this and the next three may be distributions until ``settled`` draws them
+        self.ready_after_ns: Any = 0  # this and the next three may be distributions until ``sample`` draws from them
         self.live_for_ns: Any = None  # its liveness probe fails from then on
         self.start_delay_ns: Any = 0
         self.stop_delay_ns: Any = None  # NEVER_NS: it ignores TERM
         self.stop_exit_code: int | None = None
         self.writes: tuple[Writes, ...] = ()
-        self.tails: tuple[str, ...] = ()
+        self.tails: tuple[str, ...] = ()  # the paths of files whose lines appear in the container's log
         self.usage: dict[str, Curve] = {}  # by resource: memory and ephemeral-storage in bytes, cpu in millicores
         self.volumes: dict[str, Curve] = {}  # bytes written into emptyDir volumes, by name
 
@@ -73,15 +77,15 @@ class ContainerBehaviour:
             setattr(copy, name, getattr(self, name))
         return copy
 
-    def settled(self, stream: Stream) -> "ContainerBehaviour":
-        """The behaviour with its per-Pod distributions drawn; the same object if it has none."""
-        found = self
+    def sample(self, stream: Stream) -> "ContainerBehaviour":
+        """Return a copy with a value drawn for each distribution that applies once per Pod, or ``self`` if there is none."""
+        sampled = self
         for name in ("ready_after_ns", "live_for_ns", "start_delay_ns", "stop_delay_ns"):
             value = getattr(self, name)
             if isinstance(value, Distribution):
-                found = found.copy() if found is self else found
-                setattr(found, name, value.draw(stream))
-        return found
+                sampled = sampled.copy() if sampled is self else sampled
+                setattr(sampled, name, value.draw(stream))
+        return sampled
 
 
 class PodBehaviour:
@@ -93,7 +97,7 @@ class PodBehaviour:
         self.default = default
         self.by_container = by_container
         self.problems = problems  # one message for each invalid setting
-        self.is_plain = False
+        self.is_plain = False  # true only for the shared instance without any settings, which enables fast paths
 
     def of(self, name: str) -> ContainerBehaviour:
         """The behaviour of a container."""
@@ -103,10 +107,10 @@ class PodBehaviour:
         """A copy that may be modified."""
         return PodBehaviour(self.default.copy(), dict(self.by_container), self.problems)
 
-    def settled(self, stream: Stream) -> "PodBehaviour":
-        """A copy with the per-Pod distributions of all containers drawn."""
-        by_container = {name: behaviour.settled(stream) for name, behaviour in self.by_container.items()}
-        return PodBehaviour(self.default.settled(stream), by_container, self.problems)
+    def sample(self, stream: Stream) -> "PodBehaviour":
+        """Return a copy in which ``ContainerBehaviour.sample`` is applied to all containers."""
+        by_container = {name: behaviour.sample(stream) for name, behaviour in self.by_container.items()}
+        return PodBehaviour(self.default.sample(stream), by_container, self.problems)
 
 
 class Model(Protocol):

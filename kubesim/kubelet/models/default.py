@@ -1,8 +1,8 @@
-"""The default model: plausible random latencies, an image size derived from the image's name, and well-behaved containers.
+"""The default model of simulated containers: plausible random latencies, image sizes derived from image names, and no failures.
 
-A container with restart policy Always runs for ever; any other works for a few seconds and exits with 0. Probes succeed at once, and
-SIGTERM is obeyed. An obvious command such as ``false`` overrides this (``commands.py``), and annotations override both
-(``annotations.py``).
+A container with restart policy Always runs forever; any other works for a few seconds and exits with 0. Probes succeed at once, and
+containers exit on SIGTERM. A command with a predictable result, such as ``false`` or ``sleep 5``, overrides this (``commands.py``), and
+``kubesim.dev/...`` annotations override both (``annotations.py``).
 """
 
 from collections.abc import Mapping
@@ -20,7 +20,7 @@ from kubesim.kubelet.models.distribution import Distribution, drawn
 from kubesim.kubelet.pod_state import NEVER_NS
 from kubesim.types import Object
 
-COMMAND_NS = 10 * MILLISECOND  # to start and exit
+COMMAND_NS = 10 * MILLISECOND  # added to a command's predicted run time, for starting and exiting
 MEBIBYTE = 1 << 20
 Range = tuple[int, int]  # (low, high), both inclusive
 SIGTERM = 15
@@ -58,8 +58,8 @@ class Latencies:
             raise ValueError(f"bandwidth_bytes: {self.bandwidth_bytes}: expected a positive number of bytes per second")
 
 
-# Parsed annotations, by their identity and the name of the first container. The Pods of a template share them.
-_known: IdentityMemo[dict[str, PodBehaviour]] = IdentityMemo(lambda annotations: {})
+# Parsed behaviours, keyed by the identity of the annotations dict (which the Pods of a template share), then by the first container's name.
+_behaviour_cache: IdentityMemo[dict[str, PodBehaviour]] = IdentityMemo(lambda annotations: {})
 
 
 @dataclass
@@ -75,17 +75,18 @@ class DefaultModel:
     seed: int = 0
     latencies: Latencies = field(default_factory=Latencies)
     images: Mapping[str, Image] = field(default_factory=dict)
-    _known: dict[str, Image] = field(default_factory=dict, repr=False)
+    _known: dict[str, Image] = field(default_factory=dict, repr=False)  # the cache of ``image``
 
     def behaviour(self, pod: Object) -> PodBehaviour:
         """Parse the Pod's annotations."""
         annotations = pod["metadata"].get("annotations")
         if not annotations:
             return PLAIN
-        known, first = _known(annotations), pod["spec"]["containers"][0]["name"]
-        if first not in known:
-            known[first] = behaviour_of(annotations, first)
-        return known[first]
+        cached = _behaviour_cache(annotations)
+        first_container = pod["spec"]["containers"][0]["name"]
+        if first_container not in cached:
+            cached[first_container] = behaviour_of(annotations, first_container)
+        return cached[first_container]
 
     def sandbox_ns(self, stream: Stream) -> int:
         """Draw from ``latencies.sandbox_ns``."""
@@ -122,21 +123,23 @@ class DefaultModel:
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """Annotations decide first, then an obvious command. Otherwise a container that is expected to finish does so after a random time.
+        """Return (run time, exit code), or None if the container keeps running. ``stays`` is true if it is expected to keep running.
+
+        Annotations take precedence, then a predictable command. Otherwise a container that is expected to finish runs for a random time.
         """
         crashes, codes = behaviour.crashes, behaviour.exit_codes
         if crashes is not None and restarts < crashes.starts:
             return crashes.after_ns, crashes.code
         code = codes.draw(stream) if isinstance(codes, Distribution) else codes[min(restarts, len(codes) - 1)]
-        if container.ending is not None and not code and "exit-code" not in behaviour.given:
-            code = container.ending.code
+        if container.predicted_exit is not None and not code and "exit-code" not in behaviour.explicit_settings:
+            code = container.predicted_exit.code
         if behaviour.run_for_ns == NEVER_NS:
             return (stream.between(*self.latencies.init_run_ns), code) if container.kind == INIT else None
         if behaviour.run_for_ns is not None:
             return drawn(behaviour.run_for_ns, stream), code
-        if container.ending is not None and container.ending.after_ns < FOR_EVER_NS:
-            return container.ending.after_ns + COMMAND_NS, code
-        if container.ending is not None and "exit-code" not in behaviour.given:
+        if container.predicted_exit is not None and container.predicted_exit.after_ns < FOR_EVER_NS:
+            return container.predicted_exit.after_ns + COMMAND_NS, code
+        if container.predicted_exit is not None and "exit-code" not in behaviour.explicit_settings:
             return None
         if container.kind == INIT:
             return stream.between(*self.latencies.init_run_ns), code
@@ -152,9 +155,13 @@ class DefaultModel:
         return hook_ns, delay_ns, code if behaviour.stop_exit_code is None else behaviour.stop_exit_code
 
     def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
-        """Liveness follows ``live-for``, and the other probes ``ready-after``. Without these, only a failing exec command fails a probe."""
+        """Return a probe's result. The annotation ``live-for`` decides liveness probes, and ``ready-after`` decides the others.
+
+        Without the annotation, a probe fails only if its exec command is predicted to fail.
+        """
         probe = container.probes[kind]
-        if probe is not None and probe.exit_code and ("live-for" if kind == LIVENESS else "ready-after") not in behaviour.given:
+        setting = "live-for" if kind == LIVENESS else "ready-after"
+        if probe is not None and probe.exit_code and setting not in behaviour.explicit_settings:
             return Answer(False, f"command exited with code {probe.exit_code}", None)
         if kind == LIVENESS:
             if behaviour.live_for_ns is None:

@@ -1,7 +1,8 @@
-"""The model of the fake kubelets with which upstream's behaviour was recorded for the tests. Only ``fake/...`` annotations take time.
+"""A container model that imitates the fake kubelets that were used to record a real control plane for kubesim's conformance tests.
 
-They are ``start-delay``, ``ready-after`` (seconds or never), ``run-for``, ``exit-code``, ``exit-codes`` (by completion index, else by
-restart) and ``stop-delay`` (seconds from deletion to removal, or never). Without ``run-for`` a container runs for ever.
+Every operation is instantaneous, unless one of these ``fake/...`` annotations says otherwise: ``start-delay``, ``ready-after`` (seconds or
+never), ``run-for``, ``exit-code``, ``exit-codes`` (by completion index, else by restart) and ``stop-delay`` (seconds from deletion to
+removal, or never). Without ``run-for``, a regular container runs forever.
 """
 
 from dataclasses import dataclass
@@ -28,25 +29,25 @@ class RecordedModel(DefaultModel):
     def behaviour(self, pod: Object) -> PodBehaviour:
         """Parse the ``fake/`` annotations. Raises ValueError for an invalid one."""
         annotations: dict[str, str] = pod["metadata"].get("annotations") or {}
-        ours = {key[5:]: text for key, text in annotations.items() if key.startswith("fake/")}
-        if not ours:
+        settings = {key.removeprefix("fake/"): text for key, text in annotations.items() if key.startswith("fake/")}
+        if not settings:
             return PLAIN
         behaviour = ContainerBehaviour()
-        if "start-delay" in ours:
-            behaviour.start_delay_ns = parse_span(ours["start-delay"])
-        if "ready-after" in ours:
-            behaviour.ready_after_ns = None if ours["ready-after"] == "never" else parse_span(ours["ready-after"])
-        if "run-for" in ours:
-            behaviour.run_for_ns = parse_span(ours["run-for"])
-        if "stop-delay" in ours:
-            behaviour.stop_delay_ns = NEVER_NS if ours["stop-delay"] == "never" else parse_span(ours["stop-delay"])
-        behaviour.exit_codes = self._codes(ours, annotations.get(COMPLETION_INDEX))
+        if "start-delay" in settings:
+            behaviour.start_delay_ns = parse_span(settings["start-delay"])
+        if "ready-after" in settings:
+            behaviour.ready_after_ns = None if settings["ready-after"] == "never" else parse_span(settings["ready-after"])
+        if "run-for" in settings:
+            behaviour.run_for_ns = parse_span(settings["run-for"])
+        if "stop-delay" in settings:
+            behaviour.stop_delay_ns = NEVER_NS if settings["stop-delay"] == "never" else parse_span(settings["stop-delay"])
+        behaviour.exit_codes = self._exit_codes(settings, annotations.get(COMPLETION_INDEX))
         return PodBehaviour(behaviour, {})
 
-    def _codes(self, ours: dict[str, str], index: str | None) -> tuple[int, ...]:
-        if "exit-codes" not in ours:
-            return parse_codes(ours.get("exit-code", "0"))
-        codes = parse_codes(ours["exit-codes"])
+    def _exit_codes(self, settings: dict[str, str], index: str | None) -> tuple[int, ...]:
+        if "exit-codes" not in settings:
+            return parse_codes(settings.get("exit-code", "0"))
+        codes = parse_codes(settings["exit-codes"])
         return codes if index is None else (codes[min(int(index), len(codes) - 1)],)
 
     def image(self, image: str) -> Image:

@@ -1,23 +1,24 @@
-"""The settings of a container's behaviour and their parsers, shared by annotations, Behavior objects and the Python API.
+"""The settings that script a simulated container, and their parsers. Annotations, Behavior objects and the Python API share them.
 
 ======================  ==============================================================================================
 setting                 meaning (a duration is Go's notation: 90s, 5m, 1h30m; a plain number is seconds)
 ======================  ==============================================================================================
-run-for                 the container ends by itself after this time, drawn anew at each start; or "never"
-exit-code               its exit code; "1,1,0" by restart, the last one repeats; or a choice, drawn at each end
-crash-loop              "COUNT AFTER [CODE]": the first COUNT starts ("always": all) end AFTER that time with CODE (1)
-ready-after             it becomes ready this long after its start, or "never"
-live-for                its liveness probe fails from then on
-start-delay             added to the time that its start takes
-stop-delay              time from TERM to its end, or "never": it has to be killed
-stop-exit-code          its exit code after TERM
-usage-memory            what it uses over time: "100Mi", "50Mi+1Mi/s", "0s=50Mi,1m=200Mi" (api/curve.py); more than
-usage-cpu               its limit of memory ends it (OOMKilled); ephemeral-storage is its writable layer
-usage-ephemeral-storage
-usage-volume            "NAME CURVE": what it writes into the emptyDir volume NAME
-writes                  "PATH PERIOD TEXT": it adds a line to a file ("%d" in it is the number of the line)
-log                     "PERIOD TEXT": it adds a line to its log
-tails                   "PATH": its log is what others write to that file
+run-for                 how long the container runs before it exits by itself, or "never"
+exit-code               its exit code; a list such as "1,1,0" gives one code per start, and the last one repeats
+crash-loop              "COUNT AFTER [CODE]": the first COUNT starts (or "always") exit after the time AFTER with CODE (default 1)
+ready-after             how long after its start it becomes ready, or "never"
+live-for                how long after its start its liveness probe begins to fail
+start-delay             extra time that its start takes
+stop-delay              the time from SIGTERM to its exit, or "never" if it has to be killed
+stop-exit-code          its exit code after SIGTERM
+usage-memory            its memory usage as a curve over time: "100Mi", "50Mi+1Mi/s" or "0s=50Mi,1m=200Mi" (api/curve.py);
+                        the container is OOMKilled when it exceeds its memory limit
+usage-cpu               its CPU usage, as a curve
+usage-ephemeral-storage the size of its writable layer, as a curve
+usage-volume            "NAME CURVE": how much it has written to the emptyDir volume NAME
+writes                  "PATH PERIOD TEXT": it appends TEXT to a file every PERIOD; "%d" in TEXT is the line number
+log                     "PERIOD TEXT": the same for its log
+tails                   "PATH": its log includes what is written to that file
 ======================  ==============================================================================================
 
 Durations and exit codes may be distributions: ``uniform(1s, 5s)``, ``normal(30s, 5s)``, ``exponential(10s)``, ``choice(90%: 2s, 10%: 1m)``.
@@ -31,9 +32,9 @@ from kubesim.api.curve import parse_curve
 from kubesim.kernel.time import read_duration
 from kubesim.kubelet.interfaces.volumes import NEVER_NS
 from kubesim.kubelet.models.contract import ContainerBehaviour, Crashes, Writes
-from kubesim.kubelet.models.distribution import Distribution, Drawn, parse_distribution
+from kubesim.kubelet.models.distribution import Distribution, IntOrDistribution, parse_distribution
 
-COUNT_MAX = 1_000_000
+COUNT_MAX = 1_000_000  # the largest COUNT of a crash loop, which also stands for "always"
 STDOUT = "/dev/stdout"
 parse_span = read_duration
 
@@ -50,22 +51,23 @@ def parse_codes(text: str) -> tuple[int, ...]:
     return tuple(parse_code(part) for part in text.split(","))
 
 
-def _codes(text: str) -> tuple[int, ...] | Distribution:
+def _exit_codes(text: str) -> tuple[int, ...] | Distribution:
     if "(" not in text:
         return parse_codes(text)
-    found = parse_distribution(text, parse_code)
-    assert isinstance(found, Distribution)
-    if found.kind != "choice":
+    distribution = parse_distribution(text, parse_code)
+    assert isinstance(distribution, Distribution)
+    if distribution.kind != "choice":
         raise ValueError(f"{text!r}: expected exit codes, or choice(SHARE%: CODE, ...)")
-    return found
+    return distribution
 
 
-def _span(text: str) -> Drawn:
+def _duration(text: str) -> IntOrDistribution:
     return parse_distribution(text, parse_span)
 
 
-def _never_or_span(never: Any) -> Callable[[str], Any]:
-    return lambda text: never if text == "never" else _span(text)
+def _duration_or_never(never_value: Any) -> Callable[[str], Any]:
+    """Return a parser for a duration that maps the word "never" to ``never_value``."""
+    return lambda text: never_value if text == "never" else _duration(text)
 
 
 def _crashes(text: str) -> Crashes:
@@ -96,14 +98,15 @@ def _usage(resource: str) -> Callable[[str], dict[str, Any]]:
     return lambda text: {resource: parse_curve(text.strip(), resource)}
 
 
+# For each setting: the attribute of ``ContainerBehaviour`` that it sets, and the parser of its value.
 SETTINGS: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "run-for": ("run_for_ns", _never_or_span(NEVER_NS)),
-    "exit-code": ("exit_codes", _codes),
+    "run-for": ("run_for_ns", _duration_or_never(NEVER_NS)),
+    "exit-code": ("exit_codes", _exit_codes),
     "crash-loop": ("crashes", _crashes),
-    "ready-after": ("ready_after_ns", _never_or_span(None)),
-    "live-for": ("live_for_ns", _span),
-    "start-delay": ("start_delay_ns", _span),
-    "stop-delay": ("stop_delay_ns", _never_or_span(NEVER_NS)),
+    "ready-after": ("ready_after_ns", _duration_or_never(None)),
+    "live-for": ("live_for_ns", _duration),
+    "start-delay": ("start_delay_ns", _duration),
+    "stop-delay": ("stop_delay_ns", _duration_or_never(NEVER_NS)),
     "stop-exit-code": ("stop_exit_code", parse_code),
     "usage-memory": ("usage", _usage("memory")),
     "usage-cpu": ("usage", _usage("cpu")),
@@ -119,9 +122,9 @@ def apply_setting(behaviour: ContainerBehaviour, setting: str, text: str) -> Non
     """Set one setting in place. Raises ValueError for an invalid value, and KeyError for an unknown setting."""
     field, parse = SETTINGS[setting]
     value = parse(text)
-    known = getattr(behaviour, field)
+    previous = getattr(behaviour, field)
     if isinstance(value, dict):
-        value = {**known, **value}
+        value = {**previous, **value}
     elif field == "writes":
-        value = (*known, *value)
+        value = (*previous, *value)
     setattr(behaviour, field, value)

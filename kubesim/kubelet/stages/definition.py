@@ -1,4 +1,8 @@
-"""The CRD of ``Stage``: kwok's v1alpha1, with the fields of both its older and its newer releases."""
+"""The CRD of kwok's ``Stage`` (v1alpha1), with the fields of both older and newer kwok releases.
+
+In the schema helpers, ``mapping`` is an object (its first argument lists the required fields), ``listing`` an array, ``TEXT`` a string,
+``WHOLE`` an integer and ``FLAG`` a boolean.
+"""
 
 from kubesim.api.crd.build import FLAG, TEXT, TEXT_BY_TEXT, TEXTS, WHOLE, definition, listing, mapping
 

@@ -1,4 +1,4 @@
-"""Evaluates a Stage's expressions on an object, in jq (``expressionFrom``, ``jq``) or CEL (``expression``, ``cel``).
+"""Evaluates the expressions of a kwok Stage on an object, in jq (``expressionFrom``, ``jq``) or CEL (``expression``, ``cel``).
 
 Upstream: kwok's pkg/utils/expression and pkg/utils/lifecycle (value_duration_from.go, value_int_from.go).
 """
@@ -11,7 +11,7 @@ from kubesim.api.cel.values import Duration
 from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
-Outputs = Callable[[Object], list[Any] | None]  # None if the evaluation fails
+Outputs = Callable[[Object], list[Any] | None]  # a compiled expression: returns its results, or None if it fails
 Test = Callable[[Object], bool]
 OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
 
@@ -46,32 +46,32 @@ def read_cel(source: str) -> Outputs:
 
 
 def requirement(key: str, operator: str, values: Sequence[str]) -> Test:
-    """A requirement of ``matchExpressions``. Raises ValueError."""
+    """Compile a requirement of ``matchExpressions``, whose ``key`` is a jq expression. Raises ValueError."""
     if operator not in OPERATORS:
         raise ValueError(f"{operator!r}: expected {', '.join(OPERATORS)}")
     if (operator in ("In", "NotIn")) != bool(values):
         raise ValueError(f"{operator} with {len(values)} values: expected {'at least one' if operator in ('In', 'NotIn') else 'none'}")
-    outputs, wanted = read_jq(key), frozenset(values)
+    expression, wanted = read_jq(key), frozenset(values)
 
-    def holds(obj: Object) -> bool:
-        found = outputs(obj) or ()
+    def matches(obj: Object) -> bool:
+        results = expression(obj) or ()
         if operator in ("In", "NotIn"):
-            return (operator == "In") == any(_text(value) in wanted for value in found)
-        return (operator == "Exists") == any(value is not None for value in found)
+            return (operator == "In") == any(_as_string(value) in wanted for value in results)
+        return (operator == "Exists") == any(value is not None for value in results)
 
-    return holds
+    return matches
 
 
-def _text(value: Any) -> str | None:
+def _as_string(value: Any) -> str | None:
     if isinstance(value, bool):
         return "true" if value else "false"
     return str(value) if isinstance(value, int | str) else None
 
 
-def whole_of(outputs: Outputs, obj: Object, default: int | None) -> int | None:
-    """An integer from an object, parsed if it is a string. ``default`` if there is no value, and None if it is invalid."""
-    found = outputs(obj)
-    value = found[0] if found else None
+def evaluate_int(expression: Outputs, obj: Object, default: int | None) -> int | None:
+    """Evaluate an expression to an integer, parsing a string result. Return ``default`` if it has no result, None if that is invalid."""
+    results = expression(obj)
+    value = results[0] if results else None
     if isinstance(value, str):
         try:
             return int(value, 0)
@@ -80,10 +80,13 @@ def whole_of(outputs: Outputs, obj: Object, default: int | None) -> int | None:
     return int(value) if isinstance(value, int | float) else default
 
 
-def span_of(outputs: Outputs, obj: Object, default: int | None, now_ns: int) -> int | None:
-    """A duration in ns from an object. A timestamp gives the time from now until then."""
-    found = outputs(obj)
-    value = found[0] if found else None
+def evaluate_duration_ns(expression: Outputs, obj: Object, default: int | None, now_ns: int) -> int | None:
+    """Evaluate an expression to a duration in nanoseconds. A timestamp gives the time from now until then.
+
+    Return None for an empty string, and ``default`` for any other result that is no duration.
+    """
+    results = expression(obj)
+    value = results[0] if results else None
     if isinstance(value, Duration):
         return value.ns
     if isinstance(value, str):

@@ -1,4 +1,7 @@
-"""The functions that kwok adds to Go's and sprig's for the templates of Stages. Upstream: kwok's pkg/utils/gotpl/funcs.go."""
+"""The functions that kwok offers in the Go templates of Stages, in addition to those of Go and sprig.
+
+Upstream: kwok's pkg/utils/gotpl/funcs.go.
+"""
 
 import json
 from collections.abc import Callable
@@ -22,24 +25,29 @@ def quoted(value: Any) -> str:
 
 def as_yaml(value: Any, indent: int = 0) -> str:
     """A value as block YAML, indented by ``indent`` levels of two spaces. Strings are quoted, so that they keep their type."""
-    lines = _lines(value)
-    return "\n".join(lines) + "\n" if not indent else "".join(f"\n{'  ' * indent}{line}" for line in lines)
+    lines = _yaml_lines(value)
+    if not indent:
+        return "\n".join(lines) + "\n"
+    return "".join(f"\n{'  ' * indent}{line}" for line in lines)
 
 
-def _lines(value: Any) -> list[str]:
+def _yaml_lines(value: Any) -> list[str]:
     if isinstance(value, dict) and value:
-        found = []
+        lines = []
         for key in sorted(value):
-            inner = _lines(value[key])
+            inner = _yaml_lines(value[key])
             nested = isinstance(value[key], dict | list) and value[key]
-            found += [f"{json.dumps(key)}:", *(f"  {line}" for line in inner)] if nested else [f"{json.dumps(key)}: {inner[0]}"]
-        return found
+            if nested:
+                lines += [f"{json.dumps(key)}:", *(f"  {line}" for line in inner)]
+            else:
+                lines.append(f"{json.dumps(key)}: {inner[0]}")
+        return lines
     if isinstance(value, list) and value:
-        found = []
+        lines = []
         for each in value:
-            first, *rest = _lines(each)
-            found += [f"- {first}", *(f"  {line}" for line in rest)]
-        return found
+            first, *rest = _yaml_lines(each)
+            lines += [f"- {first}", *(f"  {line}" for line in rest)]
+        return lines
     return [json.dumps(value, ensure_ascii=False)]
 
 

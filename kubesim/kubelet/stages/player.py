@@ -1,7 +1,7 @@
-"""The Stage controller: for each watched object it chooses a matching Stage, waits for its delay, and applies its steps.
+"""The controller of kwok's Stages. For each watched object it chooses a matching Stage, waits for its delay, and applies its steps.
 
-While any Stage selects Pods, the kubelets leave new Pods to it. Nodes without a kubelet get a Lease, as from kwok. A Stage that repeats
-itself, such as a heartbeat, uses a background timer, so convergence does not wait for it.
+While any Stage applies to Pods, the simulated kubelets ignore new Pods and leave them to this controller. Nodes without a kubelet get a
+Lease, as in kwok. A Stage that repeats itself, such as a heartbeat, uses a background timer, so that the cluster can still count as idle.
 
 Upstream: kwok's pkg/kwok/controllers (stage_controller.go, pod_controller.go, node_controller.go, node_lease_controller.go).
 """
@@ -44,10 +44,10 @@ class Stages:
         self._recorder = EventRecorder(kubelets.link, "kwok_controller")
         self._stages: dict[str, Stage] = {}
         self._by_resource: dict[str, list[Stage]] = {}
-        self._planned: dict[Key, tuple[int, str]] = {}  # the timer of the next Stage, and the resourceVersion for which it was chosen
-        self._played: dict[Key, str] = {}  # the name of the Stage that was last applied
-        self._networks: dict[str, CniPlugin] = {}  # of nodes without a kubelet
-        self._leases: dict[str, Standing] = {}
+        self._scheduled: dict[Key, tuple[int, str]] = {}  # the timer of the next Stage, and the resourceVersion for which it was chosen
+        self._last_applied: dict[Key, str] = {}  # the name of the Stage that was last applied
+        self._networks: dict[str, CniPlugin] = {}  # the Pod IP allocators of nodes without a kubelet, by node name
+        self._leases: dict[str, Standing] = {}  # the handles of their automatically renewed Leases
         self._subject: Object = {}  # the object for which a template is being rendered
         started = format_time(self._kernel.now_ns)
         self._functions: dict[str, Callable[..., Any]] = {
@@ -70,12 +70,12 @@ class Stages:
         self._watch(RESOURCE, self._on_stage)
 
     @property
-    def plays_pods(self) -> bool:
+    def applies_to_pods(self) -> bool:
         """Whether any Stage applies to Pods."""
         return bool(self._by_resource.get("pods"))
 
     @property
-    def plays_nodes(self) -> bool:
+    def applies_to_nodes(self) -> bool:
         """Whether any Stage applies to Nodes."""
         return bool(self._by_resource.get("nodes"))
 
@@ -97,18 +97,18 @@ class Stages:
                 self._recorder.event(new, "Warning", "InvalidStage", f"{path}: {message}")
             if stage is not None:
                 self._stages[name] = stage
-        known = self._by_resource
+        previous = self._by_resource
         self._by_resource = {}
         for each in sorted(self._stages):
             resource = self._resource_of(self._stages[each])
             if resource:
                 self._by_resource.setdefault(resource, []).append(self._stages[each])
         for resource in self._by_resource:
-            if resource not in known:
+            if resource not in previous:
                 self._watch(resource, partial(self._on_object, resource))
             else:
                 for subject in list(self._kubelets.factory.informer(resource).objects.values()):
-                    self._consider(resource, subject)
+                    self._schedule_stage(resource, subject)
 
     def _resource_of(self, stage: Stage) -> str:
         """The resource that a Stage applies to; "" if its kind is not served."""
@@ -127,24 +127,25 @@ class Stages:
     def _on_object(self, resource: str, old: Object | None, new: Object | None) -> None:
         if new is not None:
             if resource == "nodes":
-                self._keep_alive(new)
-            self._consider(resource, new)
+                self._ensure_lease(new)
+            self._schedule_stage(resource, new)
             return
         assert old is not None
         key = _key(resource, old)
         self._cancel(key)
-        self._played.pop(key, None)
+        self._last_applied.pop(key, None)
         if resource == "pods":
             self._network(old["spec"].get("nodeName", "")).delete(old["metadata"]["uid"])
         elif resource == "nodes" and old["metadata"]["name"] in self._leases:
             self._leases.pop(old["metadata"]["name"]).cancel()
 
     def _cancel(self, key: Key) -> None:
-        planned = self._planned.pop(key, None)
-        if planned is not None:
-            self._kernel.cancel(planned[0])
+        scheduled = self._scheduled.pop(key, None)
+        if scheduled is not None:
+            timer, _ = scheduled
+            self._kernel.cancel(timer)
 
-    def _is_played(self, resource: str, obj: Object) -> bool:
+    def _is_managed(self, resource: str, obj: Object) -> bool:
         """Whether Stages apply to an object. A Pod must be bound to a node, and not be run by a kubelet."""
         if resource != "pods":
             return True
@@ -152,23 +153,25 @@ class Stages:
         agent = self._kubelets.nodes.get(node_name or "")
         return bool(node_name) and (agent is None or obj["metadata"]["uid"] not in agent.workers)
 
-    def _consider(self, resource: str, obj: Object) -> None:
+    def _schedule_stage(self, resource: str, obj: Object) -> None:
         """Schedule the next Stage for an object, replacing one that was chosen for an older version."""
         key, version = _key(resource, obj), obj["metadata"]["resourceVersion"]
-        planned = self._planned.get(key)
-        if (planned is not None and planned[1] == version) or not self._is_played(resource, obj):
+        scheduled = self._scheduled.get(key)
+        is_up_to_date = scheduled is not None and scheduled[1] == version
+        if is_up_to_date or not self._is_managed(resource, obj):
             return
         self._cancel(key)
         stage = choose(self._by_resource.get(resource, ()), obj, self._stream)
         if stage is not None:
-            span_ns = stage.span(obj, self._kernel.now_ns, self._stream)
-            priority = PRIORITY_STANDING if self._played.get(key) == stage.name else PRIORITY_NORMAL
-            handle = self._kernel.after(span_ns, self._play, resource, key, obj, stage, priority=priority)
-            self._planned[key] = (handle, version)
+            delay_ns = stage.delay_ns(obj, self._kernel.now_ns, self._stream)
+            is_repeat = self._last_applied.get(key) == stage.name
+            priority = PRIORITY_STANDING if is_repeat else PRIORITY_NORMAL
+            handle = self._kernel.after(delay_ns, self._apply_stage, resource, key, obj, stage, priority=priority)
+            self._scheduled[key] = (handle, version)
 
-    def _play(self, resource: str, key: Key, obj: Object, stage: Stage) -> None:
-        del self._planned[key]
-        self._played[key] = stage.name
+    def _apply_stage(self, resource: str, key: Key, obj: Object, stage: Stage) -> None:
+        del self._scheduled[key]
+        self._last_applied[key] = stage.name
         result = obj
         for step in stage.steps:
             try:
@@ -177,14 +180,14 @@ class Stages:
                 self._recorder.event(obj, "Warning", "StageFailed", f"{stage.name}: {error}")
                 return
         if stage.is_immediate and result is not obj:
-            self._consider(resource, result)
+            self._schedule_stage(resource, result)
 
     def _apply_step(self, resource: str, obj: Object, step: Step) -> Object:
         """Apply one step. Returns the updated object if the response is synchronous, and otherwise the given one."""
         metadata = obj["metadata"]
         if step.event is not None:
             type_, reason, message = step.event
-            self._recorder.event(obj, type_, reason, self._rendered(message, obj))
+            self._recorder.event(obj, type_, reason, self._render(message, obj))
         if step.finalizers is not None:
             operations = _finalizer_operations(metadata.get("finalizers") or [], step.finalizers)
             if operations:
@@ -195,17 +198,17 @@ class Stages:
             self._link.send(request)
         elif step.patch is not None:
             patch = step.patch
-            obj = self._send_patch(resource, obj, self._body(patch, obj), patch.type, patch.subresource, patch.user)
+            obj = self._send_patch(resource, obj, self._patch_body(patch, obj), patch.type, patch.subresource, patch.user)
         return obj
 
-    def _rendered(self, template: Any, obj: Object) -> str:
+    def _render(self, template: Any, obj: Object) -> str:
         self._subject = obj
         text: str = template.render(obj)
         return text
 
-    def _body(self, patch: Patch, obj: Object) -> Any:
+    def _patch_body(self, patch: Patch, obj: Object) -> Any:
         """Render a patch for an object, nested under the patch's ``root``."""
-        documents = [document.value for document in read_documents(self._rendered(patch.template, obj))]
+        documents = [document.value for document in read_documents(self._render(patch.template, obj))]
         value = documents[0] if documents else None
         if not patch.root:
             return value
@@ -215,20 +218,20 @@ class Stages:
 
     def _send_patch(self, resource: str, obj: Object, body: Any, type_: str, subresource: str, user: str) -> Object:
         metadata = obj["metadata"]
-        answers: list[Any] = []
+        responses: list[Any] = []
         options = {"patchType": type_}
         request = Request("patch", resource, metadata.get("namespace", ""), metadata["name"], body, subresource, options, user or USER)
-        self._link.send(request, answers.append)
-        if not answers or isinstance(answers[0], ApiError):
-            if answers and answers[0].reason != "NotFound":
-                self._recorder.event(obj, "Warning", "StageFailed", answers[0].message)
+        self._link.send(request, responses.append)
+        if not responses or isinstance(responses[0], ApiError):
+            if responses and responses[0].reason != "NotFound":
+                self._recorder.event(obj, "Warning", "StageFailed", responses[0].message)
             return obj
-        found: Object = answers[0]
-        return found
+        patched: Object = responses[0]
+        return patched
 
     # -- nodes --
 
-    def _keep_alive(self, node: Object) -> None:
+    def _ensure_lease(self, node: Object) -> None:
         name = node["metadata"]["name"]
         if name in self._kubelets.nodes or name in self._leases:
             return
@@ -250,16 +253,19 @@ class Stages:
         agent = self._kubelets.nodes.get(name)
         if agent is not None:
             return agent.network
-        known = self._networks.get(name)
-        if known is None:
+        network = self._networks.get(name)
+        if network is None:
             node = self._kubelets.factory.informer("nodes").objects.get(name) or {}
             cidr = (node.get("spec") or {}).get("podCIDR") or pod_cidr(self._kubelets.next_index())
-            known = self._networks[name] = CniPlugin(cidr)
-        return known
+            network = self._networks[name] = CniPlugin(cidr)
+        return network
 
     def _pod_ip(self, node_name: str, host_network: bool, uid: str, *_: str) -> str:
         """A Pod's IP, which is allocated at the first call."""
-        return self._node_ip(node_name) if host_network else self._network(node_name).add(uid)[0]
+        if host_network:
+            return self._node_ip(node_name)
+        address, _error = self._network(node_name).add(uid)
+        return address
 
 
 def _key(resource: str, obj: Object) -> Key:

@@ -1,4 +1,4 @@
-"""Parses a Stage into its selector, weight, delay and steps, and chooses among the Stages that match an object.
+"""Parses a kwok Stage into its selector, weight, delay and steps, and chooses among the Stages that match an object.
 
 Both forms of kwok's v1alpha1 are accepted: ``next`` with ``statusTemplate`` or ``patches``, and ``steps``.
 
@@ -11,14 +11,14 @@ from typing import Any, NamedTuple
 from kubesim.api.go_template import Template, TemplateError
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MILLISECOND
-from kubesim.kubelet.stages.expression import Outputs, Test, read_cel, read_jq, requirement, span_of, whole_of
+from kubesim.kubelet.stages.expression import Outputs, Test, evaluate_duration_ns, evaluate_int, read_cel, read_jq, requirement
 from kubesim.types import Object
 
 Functions = Mapping[str, Callable[..., Any]]
 
 
 class Patch(NamedTuple):
-    """``type`` is ``json``, ``merge`` or ``strategic``; ``root`` the field under which the template's value belongs."""
+    """A patch that a Stage applies. ``type`` is json, merge or strategic. The rendered template is nested under the field ``root``."""
 
     template: Template
     type: str
@@ -42,11 +42,11 @@ class Stage(NamedTuple):
     name: str
     api_version: str
     kind: str
-    tests: tuple[Test, ...]
-    weight: Callable[[Object], int | None]
-    span: Callable[[Object, int, Stream], int]  # (object, now_ns, stream) -> the delay in ns
+    tests: tuple[Test, ...]  # the selector: an object matches if all these predicates are true
+    weight: Callable[[Object], int | None]  # returns None if the weight is invalid
+    span: Callable[[Object, int, Stream], int]  # takes (object, now_ns, random stream), and returns the delay in ns
     steps: tuple[Step, ...]
-    is_immediate: bool
+    is_immediate: bool  # immediateNextStage
 
 
 class _Reader:
@@ -63,26 +63,28 @@ class _Reader:
         spec = self.spec
         reference = spec["resourceRef"]
         weight = self.number("spec", spec, "weight", "weightFrom", 1)
-        span, steps, selector = self.span(), self.steps(), spec.get("selector")
+        delay = self.delay()
+        steps = self.steps()
+        selector = spec.get("selector")
         tests = self.tests(selector or {})
         if self.problems or selector is None:
             return None
-        now = spec.get("immediateNextStage") is True
-        return Stage(self.name, reference.get("apiGroup") or "v1", reference["kind"], tests, weight, span, steps, now)
+        is_immediate = spec.get("immediateNextStage") is True
+        return Stage(self.name, reference.get("apiGroup") or "v1", reference["kind"], tests, weight, delay, steps, is_immediate)
 
     def tests(self, selector: Object) -> tuple[Test, ...]:
-        found: list[Test] = []
+        predicates: list[Test] = []
         for field in ("matchLabels", "matchAnnotations"):
             wanted = (selector.get(field) or {}).items()
             if wanted:
-                found.append(_has_all(field.removeprefix("match").lower(), wanted))
+                predicates.append(_has_all(field.removeprefix("match").lower(), wanted))
         for index, each in enumerate(selector.get("matchExpressions") or ()):
             path = f"spec.selector.matchExpressions[{index}]"
             try:
-                found.append(_condition(each))
+                predicates.append(_condition(each))
             except ValueError as error:
                 self.problems.append((path, str(error)))
-        return tuple(found)
+        return tuple(predicates)
 
     def source(self, path: str, given: Object | None) -> Outputs | None:
         """Compile a value's source, which is one of ``expressionFrom``, ``jq`` and ``cel``."""
@@ -97,42 +99,47 @@ class _Reader:
             return None
 
     def number(self, path: str, given: Object, field: str, source: str, unit: int) -> Callable[[Object], int | None]:
-        outputs, default = self.source(f"{path}.{source}", given.get(source)), (given.get(field) or 0) * unit
-        return lambda obj: default if outputs is None else whole_of(outputs, obj, default)
+        """Compile an integer that is the expression in the field ``source``, or else the constant in ``field``."""
+        outputs = self.source(f"{path}.{source}", given.get(source))
+        default = (given.get(field) or 0) * unit
+        return lambda obj: default if outputs is None else evaluate_int(outputs, obj, default)
 
-    def span(self) -> Callable[[Object, int, Stream], int]:
-        """The delay: exactly ``duration``, or ``jitter`` if that is less, else drawn between the two."""
+    def delay(self) -> Callable[[Object, int, Stream], int]:
+        """Compile the Stage's delay into a function that draws it.
+
+        The delay is the duration if there is no jitter, the jitter if that is no larger, and otherwise uniform between the two.
+        """
         delay = self.spec.get("delay") or {}
-        least, most = delay.get("durationMilliseconds") or 0, delay.get("jitterDurationMilliseconds")
-        least_from = self.source("spec.delay.durationFrom", delay.get("durationFrom"))
-        most_from = self.source("spec.delay.jitterDurationFrom", delay.get("jitterDurationFrom"))
-        least_ns, most_ns = least * MILLISECOND, None if most is None else most * MILLISECOND
+        duration_ms, jitter_ms = delay.get("durationMilliseconds") or 0, delay.get("jitterDurationMilliseconds")
+        duration_from = self.source("spec.delay.durationFrom", delay.get("durationFrom"))
+        jitter_from = self.source("spec.delay.jitterDurationFrom", delay.get("jitterDurationFrom"))
+        duration_ns = duration_ms * MILLISECOND
+        jitter_ns = None if jitter_ms is None else jitter_ms * MILLISECOND
 
-        def span(obj: Object, now_ns: int, stream: Stream) -> int:
-            low = least_ns if least_from is None else span_of(least_from, obj, least_ns, now_ns)
-            high = most_ns if most_from is None else span_of(most_from, obj, most_ns, now_ns)
+        def draw_delay_ns(obj: Object, now_ns: int, stream: Stream) -> int:
+            low = duration_ns if duration_from is None else evaluate_duration_ns(duration_from, obj, duration_ns, now_ns)
+            high = jitter_ns if jitter_from is None else evaluate_duration_ns(jitter_from, obj, jitter_ns, now_ns)
             if low is None:
                 return 0
             if high is None:
                 return max(low, 0)
             return max(high if high <= low else low + stream.below(high - low), 0)
 
-        return span
+        return draw_delay_ns
 
     def steps(self) -> tuple[Step, ...]:
         spec = self.spec
         if spec.get("steps"):
             return tuple(self.step(f"spec.steps[{index}]", each, each.get("patch"), "patch") for index, each in enumerate(spec["steps"]))
-        then = spec.get("next") or {}
-        patches, path = list(then.get("patches") or ()), "patches[0]"
-        if not patches and then.get("statusTemplate"):
-            as_user = {"impersonation": then["statusPatchAs"]} if then.get("statusPatchAs") else {}
-            subresource = then.get("statusSubresource", "status")
-            patches, path = (
-                [{"root": "status", "subresource": subresource, "template": then["statusTemplate"], **as_user}],
-                "statusTemplate",
-            )
-        first = self.step("spec.next", then, patches[0] if patches else None, path)
+        next_spec = spec.get("next") or {}
+        patches = list(next_spec.get("patches") or ())
+        path = "patches[0]"
+        if not patches and next_spec.get("statusTemplate"):
+            as_user = {"impersonation": next_spec["statusPatchAs"]} if next_spec.get("statusPatchAs") else {}
+            subresource = next_spec.get("statusSubresource", "status")
+            patches = [{"root": "status", "subresource": subresource, "template": next_spec["statusTemplate"], **as_user}]
+            path = "statusTemplate"
+        first = self.step("spec.next", next_spec, patches[0] if patches else None, path)
         if first.deletes:
             return (first,)
         rest = enumerate(patches[1:], 1)
@@ -179,7 +186,10 @@ def _condition(given: Object) -> Test:
 
 
 def read_stage(stage: Object, functions: Functions) -> tuple[Stage | None, list[tuple[str, str]]]:
-    """Parse a Stage object. Returns it and its errors as (field path, message). One without a selector is None, without an error."""
+    """Parse a Stage object, and return it with a list of its errors as (field path, message).
+
+    The Stage is None if there are errors, and also if it has no selector, which is not an error.
+    """
     reader = _Reader(stage, functions)
     return reader.read(), reader.problems
 
@@ -189,13 +199,13 @@ def choose(stages: Sequence[Stage], obj: Object, stream: Stream) -> Stage | None
     matching = [stage for stage in stages if all(test(obj) for test in stage.tests)]
     if len(matching) < 2:
         return matching[0] if matching else None
-    weighed = [(stage, stage.weight(obj)) for stage in matching]
-    total = sum(weight or 0 for _, weight in weighed)
+    weighted = [(stage, stage.weight(obj)) for stage in matching]
+    total = sum(weight or 0 for _, weight in weighted)
     if not total:
-        sound = [stage for stage, weight in weighed if weight is not None] or matching
-        return sound[stream.below(len(sound))]
+        valid = [stage for stage, weight in weighted if weight is not None] or matching
+        return valid[stream.below(len(valid))]
     point = stream.below(total)
-    for stage, weight in weighed:
+    for stage, weight in weighted:
         point -= weight or 0
         if point < 0:
             return stage

@@ -1,4 +1,8 @@
-"""The state that the parts of a Pod worker share, and their view of the node."""
+"""``PodContext``, the base class of the worker that runs one Pod on a simulated node, and ``PodHost``, its interface to that node.
+
+The other modules of this package are functions that operate on a ``PodContext``. They import it instead of ``PodWorker``, which imports
+them. A Pod's "behaviour" is the script that says when its simulated containers exit, what they write and so on.
+"""
 
 from abc import abstractmethod
 from collections.abc import Callable
@@ -26,7 +30,7 @@ STDOUT = "/dev/stdout"
 
 
 class PodHost(Node, Protocol):
-    """A node as its Pod workers see it."""
+    """The operations of a node's kubelet that its Pod workers use. ``NodeAgent`` implements them."""
 
     user: str
     link: Link
@@ -41,7 +45,7 @@ class PodHost(Node, Protocol):
     def watch(self) -> NodeMonitor:
         """The eviction monitor, created on first use."""
 
-    def adopt_behaviour(self, pod: Object) -> PodBehaviour:
+    def resolve_behaviour(self, pod: Object) -> PodBehaviour:
         """Look up how a Pod behaves."""
 
     def pull(self, image: str) -> PullOutcome:
@@ -58,11 +62,39 @@ class PodHost(Node, Protocol):
 
 
 class PodContext:
-    """One Pod on one node. ``pod`` is the newest version seen, from the informer or from the worker's own write."""
+    """The data of one Pod's worker.
+
+    Attributes:
+        pod: The newest version of the Pod, from the informer or from the response to the worker's own write.
+        sync_id: Identifies the current attempt to start containers. Incrementing it cancels the pending steps of that attempt.
+        queued: A status update is queued.
+        in_flight: A status request awaits its response.
+        wants_delete: The API object is to be deleted once the final status is written.
+        allocated: The parsed spec whose requests the node has allocated; None before admission and after termination.
+        mount_waits: A message for each thing that the Pod's volumes wait for.
+        files: By container index, the functions that stop the container's periodic writes to files.
+    """
 
     __slots__ = (
-        "added_memory", "api_uid", "behaviour", "empty_dirs", "files", "in_flight", "is_static", "name", "namespace", "node", "pod",
-        "queued", "state", "stdout", "sync_id", "taken", "uid", "waits", "wants_delete",
+        "added_memory",
+        "api_uid",
+        "behaviour",
+        "empty_dirs",
+        "files",
+        "in_flight",
+        "is_static",
+        "mount_waits",
+        "name",
+        "namespace",
+        "node",
+        "pod",
+        "queued",
+        "state",
+        "stdout",
+        "sync_id",
+        "taken",
+        "uid",
+        "wants_delete",
     )  # fmt: skip
 
     def __init__(self, node: PodHost, pod: Object, facts: TemplateFacts, behaviour: PodBehaviour) -> None:
@@ -70,7 +102,7 @@ class PodContext:
         self.node = node
         self.pod = pod
         self.uid: str = metadata["uid"]
-        self.api_uid = self.uid  # of the object in the API, which for a static Pod is its mirror
+        self.api_uid = self.uid  # the uid of the API object, which for a static Pod is its mirror Pod
         self.name: str = metadata["name"]
         self.namespace: str = metadata["namespace"]
         self.behaviour = behaviour
@@ -78,14 +110,14 @@ class PodContext:
         self.sync_id = 0
         self.queued = self.in_flight = self.wants_delete = self.is_static = False
         self.taken: TemplateFacts | None = None
-        self.waits: tuple[str, ...] = ()
+        self.mount_waits: tuple[str, ...] = ()
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None
         self.files: dict[int, list[Callable[[int], None]]] | None = None
-        self.added_memory = ("", 0)  # a container, and its share of a demand in bytes
+        self.added_memory = ("", 0)  # (container name, bytes) that a simulated load adds to the container's usage
 
     def added_bytes(self, container: str) -> int:
-        """The memory that a container uses beyond what its behaviour says."""
+        """Return the memory that a simulated load adds to this container's usage."""
         return self.added_memory[1] if self.added_memory[0] == container else 0
 
     @abstractmethod
@@ -98,14 +130,14 @@ class PodContext:
 
     @abstractmethod
     def observe(self, new: Object) -> None:
-        """Take a newer version of the Pod."""
+        """Handle a newer version of the Pod."""
 
     @abstractmethod
     def write(self) -> None:
         """Send the Pod's status."""
 
     def queue_status(self) -> None:
-        """Write the status at the end of this instant, if it has changed."""
+        """If the status has changed, queue an update. It is sent after the ordinary events of the current virtual time."""
         if not self.queued and self.state.dirty:
             self.queued = True
             self.node.kubelets.queue(self.write)
@@ -136,12 +168,12 @@ class PodContext:
         spec = next((each.spec for each in self.state.facts.containers if each.name == container), None)
         if spec is None:
             raise ValueError(f"Pod {self.namespace}/{self.name} has no container {container!r}")
-        place = locate(spec, path, self.state.facts.empty_dirs)
-        if place is None:
+        location = locate(spec, path, self.state.facts.empty_dirs)
+        if location is None:
             raise ValueError(f"{path!r} is in no emptyDir that container {container!r} of Pod {self.namespace}/{self.name} mounts")
         if self.empty_dirs is None:
             self.empty_dirs = EmptyDirs()
-        return self.empty_dirs.file(*place)
+        return self.empty_dirs.file(*location)
 
     def log(self, container: str, now_ns: int) -> list[Line]:
         """A container's log: its own output and the files that it tails, in time order."""

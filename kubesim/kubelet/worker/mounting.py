@@ -1,11 +1,16 @@
-"""Mount a Pod's volumes, waiting for what they refer to. Upstream: pkg/kubelet/volumemanager."""
+"""Mounts a Pod's volumes for its worker, waiting for the ConfigMaps, Secrets and volume plugins that they depend on.
+
+``mount`` carries out the MOUNT call of the Pod's state machine, and sends it the VOLUMES event once everything is mounted.
+
+Upstream: pkg/kubelet/volumemanager.
+"""
 
 from functools import partial
 from typing import Any
 
 from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.kubelet.interfaces.volumes import Missing, missing_of, unserved_reason
+from kubesim.kubelet.interfaces.volumes import MissingObject, find_missing_objects, no_plugin_message
 from kubesim.kubelet.pod_state import (
     VOLUMES,
     Call,
@@ -18,54 +23,56 @@ MOUNT_RETRY_NS_MAX = 122 * SECOND
 MOUNT_TIMEOUT_NS = 123 * SECOND
 
 
-def missing_objects(worker: PodContext, needs: Any) -> list[Missing]:
-    """The ConfigMaps and Secrets among ``needs`` that do not exist."""
-    return missing_of(needs, worker.namespace, worker.node.kubelets.caches(needs)) if needs else []
+def missing_objects(worker: PodContext, refs: Any) -> list[MissingObject]:
+    """Return the ConfigMaps and Secrets among ``refs`` that do not exist or lack a required key."""
+    return find_missing_objects(refs, worker.namespace, worker.node.kubelets.caches(refs)) if refs else []
 
 
 def mount(worker: PodContext, call: Call) -> None:
-    """Mount the Pod's volumes. A missing dependency is reported once, and awaited."""
-    if not worker.node.kubelets.knows(worker.state.facts.volume_needs):
+    """Start mounting the Pod's volumes. A missing dependency is reported in one Event, and the mount is retried when it appears."""
+    if not worker.node.kubelets.caches_synced(worker.state.facts.volume_refs):
         worker.node.kubelets.factory.when_synced(partial(mount, worker, call))
         return
     _try_mount(worker, worker.node.kernel.now_ns)
-    unserved = [volume["name"] for volume in worker.state.facts.unserved]
-    if worker.waits and unserved:
-        worker.node.kernel.after(MOUNT_TIMEOUT_NS, _mount_timed_out, worker, unserved, priority=PRIORITY_STANDING)
+    plugin_volumes = [volume["name"] for volume in worker.state.facts.plugin_volumes]
+    if worker.mount_waits and plugin_volumes:
+        # A background timer, so that a Pod that is stuck does not keep the cluster from being idle.
+        worker.node.kernel.after(MOUNT_TIMEOUT_NS, _mount_timed_out, worker, plugin_volumes, priority=PRIORITY_STANDING)
 
 
 def _try_mount(worker: PodContext, since_ns: int) -> None:
+    """Make one attempt to mount all volumes. ``since_ns`` is the time of the first attempt."""
     if worker.state.mounted or worker.state.closing or not worker.node.alive:
         return
     facts = worker.state.facts
-    missing = missing_objects(worker, facts.volume_needs)
+    missing = missing_objects(worker, facts.volume_refs)
     for each in missing:
-        worker.node.kubelets.await_object(each, lambda: _mount_again(worker, since_ns))
-    before = worker.waits
-    worker.waits = (*(each.message for each in missing), *_set_up(worker, facts.unserved, since_ns))
-    if not worker.waits:
+        worker.node.kubelets.await_object(each, lambda: _schedule_mount_retry(worker, since_ns))
+    before = worker.mount_waits
+    worker.mount_waits = (*(each.message for each in missing), *_set_up_plugin_volumes(worker, facts.plugin_volumes, since_ns))
+    if not worker.mount_waits:
         worker.handle((VOLUMES,))
         return
-    for reason in worker.waits:
+    for reason in worker.mount_waits:
         if reason.startswith("MountVolume") and reason not in before:
             worker.record("Warning", "FailedMount", reason)
 
 
-def _set_up(worker: PodContext, volumes: tuple[Object, ...], since_ns: int) -> list[str]:
-    """Call each volume's plugin, and return what they wait for. A volume without a plugin waits for ever."""
+def _set_up_plugin_volumes(worker: PodContext, volumes: tuple[Object, ...], since_ns: int) -> list[str]:
+    """Call each volume's plugin, and return a message for each volume that is not mounted. Without a plugin it never is."""
     reasons = []
     for volume in volumes:
         plugins = worker.node.kubelets.config.volume_plugins
         plugin = next((plugins[source] for source in volume if source in plugins), None)
         if plugin is None:
-            reasons.append(unserved_reason(volume, worker.namespace))
+            reasons.append(no_plugin_message(volume, worker.namespace))
         elif reason := plugin.set_up(worker.pod, volume, worker.node.name, lambda: _try_mount(worker, since_ns)):
             reasons.append(reason)
     return reasons
 
 
-def _mount_again(worker: PodContext, since_ns: int) -> None:
-    """A missing object has appeared. Retry when upstream would: its attempts are 0.5 s, 1 s, 2 s and up to 122 s apart."""
+def _schedule_mount_retry(worker: PodContext, since_ns: int) -> None:
+    """Retry after a missing object has appeared, at the time when upstream would: its delay doubles from 0.5 s to 122 s."""
     kernel = worker.node.kernel
     try_ns, wait_ns = since_ns, MOUNT_RETRY_FIRST_NS
     while try_ns < kernel.now_ns:

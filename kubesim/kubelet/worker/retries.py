@@ -1,7 +1,8 @@
-"""Decides whether convergence must wait for a failing Pod's next retry.
+"""Decides whether the simulation must wait for a failing Pod's next retry before the cluster counts as converged.
 
-A retry after the maximum back-off is a background timer, or a crash loop would never converge. That is right only while the retry will fail
-in the same way. So it is awaited if the cause of the failure has changed, or if the model lets a later start succeed.
+A retry after the maximum back-off is normally a background timer, which convergence ignores; otherwise a cluster with a crash loop would
+never converge. That is right only if the retry is going to fail in the same way. So convergence does wait if the cause of the failure has
+changed, or if the container is scripted to succeed at a later start.
 """
 
 from kubesim.kernel.rng import Stream
@@ -19,34 +20,39 @@ def cause_changed(worker: PodContext) -> None:
     if state.closing:
         return
     state.awaits_retry = True  # an attempt in flight still fails for the old cause
-    dues = [each.history.due_ns for each in state.containers if each.history is not None and each.status != RUNNING]
-    due_ns = max(due for due in (*dues, state.sandbox_due_ns) if due <= kernel.now_ns + BACKOFF_NS_MAX)
+    retry_times_ns = [each.history.due_ns for each in state.containers if each.history is not None and each.status != RUNNING]
+    due_ns = max(due for due in (*retry_times_ns, state.sandbox_due_ns) if due <= kernel.now_ns + BACKOFF_NS_MAX)
     if due_ns > kernel.now_ns:
-        kernel.at(due_ns, _keep_busy)
+        kernel.at(due_ns, _do_nothing)
 
 
-def _keep_busy() -> None:
-    """An event whose only effect is that the cluster is not idle before it."""
+def _do_nothing() -> None:
+    """A timer callback whose only purpose is that the cluster does not count as idle before it fires."""
 
 
 def is_awaited(worker: PodContext) -> bool:
-    """Whether the retry that is being scheduled may end differently from the last attempt."""
+    """Whether convergence must wait for the retry that is being scheduled, because it may succeed. Clears ``awaits_retry``."""
     state = worker.state
     has_changed, state.awaits_retry = state.awaits_retry, False
     crashing = (each for each in state.containers if each.history is not None and each.history.reason == "CrashLoopBackOff")
-    return has_changed or any(_recovers(worker, each) for each in crashing)
+    return has_changed or any(_will_recover(worker, each) for each in crashing)
 
 
-def _recovers(worker: PodContext, container: Container) -> bool:
+def _will_recover(worker: PodContext, container: Container) -> bool:
+    """Whether a crash-looping container is scripted to stop failing at a later start."""
     behaviour, restarts = worker.behaviour.of(container.facts.name), container.restarts
-    stays = container.facts.kind != INIT and worker.pod["spec"].get("restartPolicy", "Always") == "Always"
+    keeps_running = container.facts.kind != INIT and worker.pod["spec"].get("restartPolicy", "Always") == "Always"
     if behaviour.crashes is not None and restarts < behaviour.crashes.starts:
-        return behaviour.crashes.starts < COUNT_MAX
+        return behaviour.crashes.starts < COUNT_MAX  # COUNT_MAX means that it always crashes
     if not isinstance(behaviour.exit_codes, Distribution) and 0 in behaviour.exit_codes[restarts + 1 :]:
         return True
 
     def succeeds(start: int) -> bool:
-        run = worker.node.model.run(Stream(0, "forecast"), behaviour, container.facts, start, stays)
-        return run is None or (run[1] == 0 and not stays)
+        # A throwaway random stream, so that the forecast does not affect the simulation.
+        outcome = worker.node.model.run(Stream(0, "forecast"), behaviour, container.facts, start, keeps_running)
+        if outcome is None:  # it does not exit
+            return True
+        _, exit_code = outcome
+        return exit_code == 0 and not keeps_running
 
     return not succeeds(restarts) and succeeds(restarts + 1)

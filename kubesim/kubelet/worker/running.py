@@ -1,7 +1,8 @@
-"""Running containers: exits, resource usage, OOM kills and probes, as the Pod's behaviour model decides them.
+"""Simulates a Pod's running containers: their exits, resource usage, OOM kills and probes.
 
-``index`` is a container's position in the Pod's state, and ``attempt`` identifies one start of it. ``stays`` is true if the container is
-expected to keep running. A ``Call`` is a tuple in which the Pod's state machine requests an action.
+The Pod's "behaviour" is the script for all this, and the node's model interprets it. ``index`` is a container's position in the Pod's
+state, and ``attempt`` identifies one start of it. ``keeps_running`` is true if the container is expected not to exit. A ``Call`` is a tuple
+in which the Pod's state machine requests an action.
 """
 
 
@@ -24,11 +25,11 @@ from kubesim.kubelet.pod_state import (
 from kubesim.kubelet.worker.context import PodContext
 
 
-def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, stays: bool) -> None:
+def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
     """Schedule what a started container does according to its behaviour: its exit, its usage and its writes to files."""
     container = worker.state.containers[index]
     behaviour = worker.behaviour.of(container.facts.name)
-    plan_exit(worker, index, attempt, started_ns, stays)
+    plan_exit(worker, index, attempt, started_ns, keeps_running)
     if behaviour.usage or behaviour.volumes:
         track_usage(worker, index, attempt, started_ns)
     if behaviour.writes:
@@ -39,21 +40,23 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
         ]
 
 
-def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, stays: bool) -> None:
+def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, keeps_running: bool) -> None:
     """Schedule the time at which a running container exits by itself. Cancels any exit that was scheduled before."""
     node, container = worker.node, worker.state.containers[index]
     behaviour = worker.behaviour.of(container.facts.name)
     if container.exit_timer:
         node.kernel.cancel(container.exit_timer)
-    run = node.model.run(node.stream, behaviour, container.facts, container.restarts, stays)
-    if run is not None:
-        end_ns = max(started_ns + run[0], node.kernel.now_ns)
-        reason = "Completed" if run[1] == 0 else "Error"
-        # "sleep" is the usual way to keep a container up, so the pending exit of a sleep must not stop the cluster counting as idle.
-        ending = container.facts.ending if behaviour.run_for_ns is None else None
-        is_idle = ending is not None and 0 < ending.after_ns <= run[0] and (stays or ending.after_ns >= HOUR)
-        priority = PRIORITY_STANDING if is_idle else PRIORITY_NORMAL
-        container.exit_timer = node.kernel.at(end_ns, exit_container, worker, index, attempt, run[1], reason, end_ns, priority=priority)
+    outcome = node.model.run(node.stream, behaviour, container.facts, container.restarts, keeps_running)
+    if outcome is None:
+        return
+    run_ns, exit_code = outcome
+    end_ns = max(started_ns + run_ns, node.kernel.now_ns)
+    reason = "Completed" if exit_code == 0 else "Error"
+    # "sleep" is the usual way to keep a container up, so its exit is a background timer, which lets the cluster count as idle.
+    command = container.facts.predicted_exit if behaviour.run_for_ns is None else None
+    is_sleeping = command is not None and 0 < command.after_ns <= run_ns and (keeps_running or command.after_ns >= HOUR)
+    priority = PRIORITY_STANDING if is_sleeping else PRIORITY_NORMAL
+    container.exit_timer = node.kernel.at(end_ns, exit_container, worker, index, attempt, exit_code, reason, end_ns, priority=priority)
 
 
 def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int, reason: str, finished_ns: int) -> None:
@@ -72,8 +75,8 @@ def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
     added_bytes = worker.added_bytes(container)
     if not added_bytes:
         return curves
-    own = curves.get(MEMORY, Curve(((0, 0),)))
-    return {**curves, MEMORY: own._replace(points=tuple((time_ns, amount + added_bytes) for time_ns, amount in own.points))}
+    base_curve = curves.get(MEMORY, Curve(((0, 0),)))
+    return {**curves, MEMORY: base_curve._replace(points=tuple((time_ns, amount + added_bytes) for time_ns, amount in base_curve.points))}
 
 
 def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -> None:
@@ -86,9 +89,10 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
     curves = {name: curve for name, curve in usage_curves(worker, facts.name).items() if name != "cpu"}
     if curves or behaviour.volumes:
         node.watch().begin(worker, index, started_ns, curves, behaviour.volumes)
-    memory, limit = curves.get(MEMORY), limit_of(facts.spec, MEMORY)
+    memory = curves.get(MEMORY)
+    limit = limit_of(facts.spec, MEMORY)
     if memory is not None and limit:
-        breaks = [started_ns + each for each in memory.breaks_after(-1)]
+        breaks = [started_ns + each for each in memory.breaks_after(-1)]  # all times at which the slope changes
         start_ns = max(started_ns, node.kernel.now_ns)
         time_ns = first_at_least(lambda now_ns: memory.at(now_ns - started_ns), breaks, start_ns, value(limit) + 1)
         if time_ns < NEVER_NS:
@@ -122,8 +126,8 @@ def _probe(worker: PodContext, index: int, attempt: int, kind: int) -> None:
     if not node.alive or container.attempt != attempt or container.status != RUNNING:
         return
     behaviour = worker.behaviour.of(container.facts.name)
-    answer = node.model.probe(behaviour, container.facts, kind, container.started_ns, node.kernel.now_ns)
-    worker.handle((PROBE, index, attempt, kind, *answer))
+    result = node.model.probe(behaviour, container.facts, kind, container.started_ns, node.kernel.now_ns)
+    worker.handle((PROBE, index, attempt, kind, *result))
 
 
 def schedule_ready(worker: PodContext, call: Call) -> None:

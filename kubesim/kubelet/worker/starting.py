@@ -1,4 +1,9 @@
-"""Start a Pod: the sandbox, then pull, create and start for each container. Steps without a pull share one event.
+"""Starts a Pod for its worker: creates the sandbox, and then pulls, creates and starts each container.
+
+``sync_pod`` carries out the SYNC_POD call of the Pod's state machine, and reports back with SYNC events. Consecutive steps that need no
+image pull are computed in advance and share one timer. Each timer carries the worker's ``sync_id``, and does nothing if that has changed.
+
+A ``StartResult`` is (container index, time_ns, container ID, image ID, ready delay, error reason, message, retry time).
 
 Upstream: pkg/kubelet/kuberuntime (SyncPod, startContainer), images/image_manager.go.
 """
@@ -8,7 +13,7 @@ from typing import Any
 
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
 from kubesim.kubelet.facts import INIT
-from kubesim.kubelet.pod_machine import came_up
+from kubesim.kubelet.pod_machine import try_fast_start
 from kubesim.kubelet.pod_state import (
     NEVER_NS,
     RETRY,
@@ -46,10 +51,10 @@ def _sandbox_failed(worker: PodContext, sync_id: int, error: str) -> None:
 
 
 def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], position: int, time_ns: int, results: list[StartResult]) -> None:
-    """Start the containers from ``due[position]`` on, the first at ``time_ns``.
+    """Start the containers whose indexes are ``due[position:]``, the first at ``time_ns``.
 
-    The steps are computed ahead, and reported in one event at their end. Only a pull must begin at its real virtual time, so the work is
-    resumed then.
+    The steps are computed in advance, and reported in one event at their end. An image pull cannot be computed in advance, because it
+    queues behind other pulls. So the function sets a timer for the start of the pull, and continues from there.
     """
     node, containers = worker.node, worker.state.facts.containers
     now_ns = node.kernel.now_ns
@@ -57,16 +62,17 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
         container = containers[due[position]]
         image = container.image
         index = container.index
-        if container.environment and not node.kubelets.knows(container.environment):
-            again = partial(node.kernel.at, time_ns, _resume, worker, worker.sync_id, ip, due, position, results)
-            node.kubelets.factory.when_synced(again)
+        if container.env_refs and not node.kubelets.caches_synced(container.env_refs):
+            schedule_resume = partial(node.kernel.at, time_ns, _resume, worker, worker.sync_id, ip, due, position, results)
+            node.kubelets.factory.when_synced(schedule_resume)
             return
-        present = node.images.has_image(image, time_ns)
-        if container.is_doubtful and (failure := _config_error(worker, container, present)):
+        has_image = node.images.has_image(image, time_ns)
+        failure = _config_error(worker, container, has_image) if container.creation_can_fail else None
+        if failure:
             results.append((index, time_ns, "", "", None, *failure))
             position += 1
             continue
-        if not present or container.pull_policy == "Always":
+        if not has_image or container.pull_policy == "Always":
             if time_ns > now_ns:
                 node.kernel.at(time_ns, _resume, worker, worker.sync_id, ip, due, position, results)
                 return
@@ -78,7 +84,7 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
                 results.append((index, time_ns, "", "", None, "ErrImagePull", text, 0))
                 position += 1
                 continue
-            message = _pulled(image, duration_ns, waited_ns, size_bytes)
+            message = _pulled_message(image, duration_ns, waited_ns, size_bytes)
         else:
             message = container.present_message
         attempt = worker.state.containers[index].attempt + 1
@@ -106,23 +112,23 @@ def _resume(worker: PodContext, sync_id: int, ip: str | None, due: tuple[int, ..
 
 def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[StartResult]) -> None:
     if sync_id == worker.sync_id and worker.node.alive:
-        if came_up(worker.state, ip, results):
+        if try_fast_start(worker.state, ip, results):
             worker.queue_status()
         else:
             worker.handle((SYNC, True, ip, results, ""))
         _after_start(worker, results)
 
 
-def _config_error(worker: PodContext, container: Any, present: bool) -> tuple[str, str, int] | None:
+def _config_error(worker: PodContext, container: Any, has_image: bool) -> tuple[str, str, int] | None:
     """Why a container cannot be created, as (reason, message, retry time); None if it can."""
     if container.image_error:
         text = f'couldn\'t parse image name "{container.image}": {container.image_error}'
         return INVALID_NAME, f'Failed to apply default image tag "{container.image}": {text}', NEVER_NS
-    if container.pull_policy == "Never" and not present:
+    if container.pull_policy == "Never" and not has_image:
         return NEVER_PULLED, f'Container image "{container.image}" is not present with pull policy of Never', NEVER_NS
     if container.config_error:
         return NOT_CONFIGURED, container.config_error, NEVER_NS
-    missing = mounting.missing_objects(worker, container.environment)
+    missing = mounting.missing_objects(worker, container.env_refs)
     return (NOT_CONFIGURED, missing[0].message, NEVER_NS) if missing else None
 
 
@@ -132,11 +138,12 @@ def _retry_when_available(worker: PodContext, container: Any, reason: str) -> No
 
     def retry() -> None:
         passed_ns = node.kernel.now_ns - since_ns
-        _retry(worker, container.index, since_ns + max(-(-passed_ns // CONFIG_RETRY_NS), 1) * CONFIG_RETRY_NS)
+        intervals = max(-(-passed_ns // CONFIG_RETRY_NS), 1)  # rounded up, to the next periodic retry
+        _retry(worker, container.index, since_ns + intervals * CONFIG_RETRY_NS)
 
     if reason == NEVER_PULLED:
         node.await_image(container.image, lambda: _retry(worker, container.index, node.kernel.now_ns))
-    elif missing := mounting.missing_objects(worker, container.environment):
+    elif missing := mounting.missing_objects(worker, container.env_refs):
         node.kubelets.await_object(missing[0], retry)
     elif not container.config_error:
         retry()
@@ -159,10 +166,10 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
         container = worker.state.containers[index]
         if worker.node.connected:
             worker.node.recorder.events(worker.pod, container.facts.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
-        stays = container.facts.restart == "Always"
-        if worker.behaviour.is_plain and stays and container.facts.kind != INIT and container.facts.ending is None:
-            continue
-        running.run_container(worker, index, container.attempt, time_ns, stays)
+        keeps_running = container.facts.restart == "Always"
+        if worker.behaviour.is_plain and keeps_running and container.facts.kind != INIT and container.facts.predicted_exit is None:
+            continue  # the common case: it runs forever, so there is nothing to schedule
+        running.run_container(worker, index, container.attempt, time_ns, keeps_running)
 
 
 def _record_failure(worker: PodContext, index: int, reason: str, message: str) -> None:
@@ -177,7 +184,7 @@ def _record_failure(worker: PodContext, index: int, reason: str, message: str) -
         worker.record("Warning", "Failed", f"Error: {message}", index)
 
 
-def _pulled(image: str, duration_ns: int, waited_ns: int, size_bytes: int) -> str:
+def _pulled_message(image: str, duration_ns: int, waited_ns: int, size_bytes: int) -> str:
     took = _format_milliseconds(duration_ns // MILLISECOND)
     total = _format_milliseconds((waited_ns + duration_ns) // MILLISECOND) if waited_ns else took
     return f'Successfully pulled image "{image}" in {took} ({total} including waiting). Image size: {size_bytes} bytes.'

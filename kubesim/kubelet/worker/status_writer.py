@@ -1,4 +1,7 @@
-"""Status updates and the final delete of a Pod. Upstream: pkg/kubelet/status/status_manager.go."""
+"""The part of a Pod's worker that writes to the API: it sends status updates, and deletes the Pod once it has terminated.
+
+Upstream: pkg/kubelet/status/status_manager.go.
+"""
 
 from typing import Any
 
@@ -16,7 +19,7 @@ WRITE_RETRY_NS = SECOND
 
 
 class StatusWriter(PodContext):
-    """Sends at most one status update per instant, and one at a time. After a conflict it gets the Pod and retries."""
+    """Batches simultaneous changes into one status update, with one request in flight. After a conflict it gets the Pod and retries."""
 
     __slots__ = ()
 
@@ -54,11 +57,11 @@ class StatusWriter(PodContext):
             self.in_flight = True
             request = get("pods", self.namespace, self.name)
             request.user = self.node.user
-            self.node.link.send(request, self._read_again)
+            self.node.link.send(request, self._on_read_again)
         else:
             self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
 
-    def _read_again(self, outcome: Any) -> None:
+    def _on_read_again(self, outcome: Any) -> None:
         self.in_flight = False
         if isinstance(outcome, ApiError):
             if outcome.reason != "NotFound":
@@ -70,11 +73,11 @@ class StatusWriter(PodContext):
 
     def _reconcile(self, new: Object) -> None:
         """Mark the status as dirty if another component has changed the kubelet's conditions (needsReconcile in status_manager.go)."""
-        own = self.state.conditions
-        if own is None or self.state.rejected:
+        kubelet_conditions = self.state.conditions
+        if kubelet_conditions is None or self.state.rejected:
             return
-        shown = {condition["type"]: condition["status"] for condition in (new.get("status") or {}).get("conditions") or ()}
-        if any(shown.get(condition["type"]) != condition["status"] for condition in own):
+        stored = {condition["type"]: condition["status"] for condition in (new.get("status") or {}).get("conditions") or ()}
+        if any(stored.get(condition["type"]) != condition["status"] for condition in kubelet_conditions):
             self.state.dirty = True
 
     def _delete(self, call: Call) -> None:

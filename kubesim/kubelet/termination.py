@@ -1,7 +1,8 @@
 """Pod termination, a part of the Pod state machine. Regular containers stop together, and then the sidecars one by one in reverse order.
 
 The cause may be a delete, a deadline, an eviction, or that all containers have finished. In each case the terminal phase is reported, and
-the API object deleted, only after the last container has stopped.
+the API object deleted, only after the last container has stopped. The functions here do no I/O: they update the ``PodState`` and append the
+actions for the Pod worker to ``calls``, as tuples that ``pod_state.py`` describes.
 
 Upstream: pkg/kubelet/pod_workers.go (SyncTerminatingPod, SyncTerminatedPod), kuberuntime_termination_order.go.
 """
@@ -29,9 +30,9 @@ UNKNOWN_REASON = "ContainerStatusUnknown"
 UNKNOWN_MESSAGE = "The container could not be located when the pod was terminated"
 
 
-def stop(container: Container, grace_ns: int, message: str, calls: list[Call]) -> None:
+def stop_container(container: Container, grace_ns: int, message: str, calls: list[Call]) -> None:
     """Stop a running container. A second call can set another grace period."""
-    history = container.past()
+    history = container.ensure_history()
     if not history.stopping:
         calls.append((RECORD, "Normal", "Killing", message, container.facts.index))
     history.stopping = True
@@ -40,10 +41,10 @@ def stop(container: Container, grace_ns: int, message: str, calls: list[Call]) -
 
 def delete(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
     """Handle a deletionTimestamp: terminate within ``grace_ns``, unless an earlier deadline applies already."""
-    first = not state.deleted
+    is_first_delete = not state.deleted
     state.deleted = True
     if state.done:
-        if first:
+        if is_first_delete:
             calls.append((DELETE,))
         return
     _terminate(state, grace_ns, now_ns, calls)
@@ -56,13 +57,13 @@ def kill(state: PodState, reason: str, message: str, grace_ns: int, now_ns: int,
         _terminate(state, grace_ns, now_ns, calls)
 
 
-def end(state: PodState, phase: str, now_ns: int, calls: list[Call]) -> None:
-    """Terminate a Pod whose regular containers have all finished, or whose init container has failed for good. Only sidecars still run."""
+def complete(state: PodState, phase: str, now_ns: int, calls: list[Call]) -> None:
+    """Terminate a Pod whose regular containers have all finished, or whose init container has failed for good. This stops its sidecars."""
     state.final_phase = phase
     _terminate(state, state.facts.grace_ns, now_ns, calls)
 
 
-def gone(state: PodState, now_ns: int, calls: list[Call]) -> None:
+def on_object_removed(state: PodState, now_ns: int, calls: list[Call]) -> None:
     """Handle the removal of the API object: stop the containers, and report no more status."""
     state.gone = True
     state.dirty = False
@@ -74,38 +75,39 @@ def gone(state: PodState, now_ns: int, calls: list[Call]) -> None:
 
 def _terminate(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
     deadline_ns = now_ns + grace_ns
-    shorter = state.closing and deadline_ns < state.close_ns
+    is_deadline_earlier = state.closing and deadline_ns < state.kill_at_ns
     if not state.closing:
         state.closing = True
         if state.syncing:
             state.syncing = False
             calls.append((ABORT_SYNC,))
-        state.close_ns = deadline_ns
-    elif shorter:
-        state.close_ns = deadline_ns
+        state.kill_at_ns = deadline_ns
+    elif is_deadline_earlier:
+        state.kill_at_ns = deadline_ns
         for container in state.containers:
             if container.status == RUNNING and container.history is not None and container.history.stopping:
-                stop(container, grace_ns, "", calls)
-    go_on(state, now_ns, calls)
+                stop_container(container, grace_ns, "", calls)
+    advance(state, now_ns, calls)
 
 
-def go_on(state: PodState, now_ns: int, calls: list[Call]) -> None:
+def advance(state: PodState, now_ns: int, calls: list[Call]) -> None:
     """Stop the next containers in termination order, or finish if none is running."""
     running = [container for container in state.containers if container.status == RUNNING]
     if not running:
         _finish(state, calls)
         return
-    first = [container for container in running if container.facts.kind != SIDECAR] or running[-1:]
-    for container in first:
+    next_to_stop = [container for container in running if container.facts.kind != SIDECAR] or running[-1:]
+    for container in next_to_stop:
         if container.history is None or not container.history.stopping:
-            stop(container, max(state.close_ns - now_ns, 0), f"Stopping container {container.facts.name}", calls)
+            grace_ns = max(state.kill_at_ns - now_ns, 0)
+            stop_container(container, grace_ns, f"Stopping container {container.facts.name}", calls)
 
 
 def _finish(state: PodState, calls: list[Call]) -> None:
     state.done = True
     if not state.final_phase or state.reason:
         _mark_waiting_as_terminated(state)
-    state.phase = state.final_phase or _phase(state)
+    state.phase = state.final_phase or _phase_after_delete(state)
     state.sandbox = False
     state.wake_ns = NEVER_NS
     state.dirty = not state.gone
@@ -123,19 +125,21 @@ def _mark_waiting_as_terminated(state: PodState) -> None:
     and ContainerStatusUnknown. That applies to regular containers once the Pod is initialized, and to the init containers up to the last
     that has started, or to the first.
     """
-    begun = max((each.facts.index for each in state.containers if each.attempt and each.facts.kind < APP), default=0)
+    # The kinds below APP (regular containers) are init containers and sidecars.
+    last_started_init = max((each.facts.index for each in state.containers if each.attempt and each.facts.kind < APP), default=0)
     for container in state.containers:
         if container.status != WAITING or container.facts.kind == EPHEMERAL:
             continue
+        was_due = state.initialized if container.facts.kind == APP else container.facts.index <= last_started_init
         if container.attempt and state.deleted:
             container.status = EXITED
-        elif container.attempt or (state.initialized if container.facts.kind == APP else container.facts.index <= begun):
-            history = container.past()
+        elif container.attempt or was_due:
+            history = container.ensure_history()
             history.exit_code, history.exit_reason, history.exit_message = 137, UNKNOWN_REASON, UNKNOWN_MESSAGE
             container.status = EXITED
 
 
-def _phase(state: PodState) -> str:
+def _phase_after_delete(state: PodState) -> str:
     """The phase of a deleted Pod: Succeeded only if every regular container has run and exited with 0."""
     for container in state.containers:
         if container.facts.kind == APP and (container.history is None or container.status != EXITED or container.history.exit_code):
