@@ -1,7 +1,8 @@
-"""Runs ordinary Python code on a kernel's virtual clock. Spawned functions and kopf operators both use this package.
+"""Runs ordinary Python code on the virtual clock of the simulation kernel. Spawned functions and kopf operators both use this package.
 
-A process consists of threads, of which one runs at a time, and only while the kernel waits for it. A thread that would block hands its
-turn back. ``runtime`` schedules the threads, ``process`` ties that to kernel events, and ``patches`` redirects the blocking calls.
+A simulated process is a group of real threads. Only one of them runs at a time, and only while the kernel's thread waits for it. A thread
+that would block yields control to the kernel instead. ``runtime`` schedules the threads, ``process`` drives that scheduler from kernel
+events, and ``patches`` redirects the blocking calls of the standard library.
 """
 
 from kubesim.process.current import Killed, ProcessError, in_process, running

@@ -16,27 +16,31 @@ def real_seconds() -> float:
 
 
 class Clock:
-    """Follows ``source``, a Unix time in ns. ``time.monotonic()`` counts from ``origin_ns``, to keep the precision of a float."""
+    """A clock that reads ``source``, the simulation's Unix time in nanoseconds, and may run slightly ahead of it.
+
+    ``time.monotonic()`` counts from ``origin_ns`` instead of 1970, so that its float keeps enough precision.
+    """
 
     def __init__(self, source: Callable[[], int], origin_ns: int) -> None:
         self._source = source
         self.origin_ns = origin_ns
-        self.read_count = 0  # since a thread was last given the turn
-        self._floor_ns = 0
+        self.read_count = 0  # the calls of ``read_ns`` since a thread of the process was last resumed
+        self._floor_ns = 0  # the clock shows at least this time
 
     def now_ns(self) -> int:
         """The Unix time."""
         return max(self._source(), self._floor_ns)
 
     def skip_to(self, time_ns: int) -> None:
-        """Move ahead of the source. The clock then stands until the source has caught up."""
+        """Jump ahead to ``time_ns``. The clock then stays at that time until the source has caught up."""
         self._floor_ns = max(self._floor_ns, time_ns)
 
     def read_ns(self) -> int:
-        """The Unix time for the process's own code. It advances by 1, 2, 4 ns and up to 1 µs after each thousand reads in one turn.
+        """Return the Unix time for the process's own code, advancing it slightly if the code keeps reading it without blocking.
 
-        Code such as ``while now() - start < 15: sleep(start + 15 - now())`` relies on a clock that never stands: rounding can make the
-        condition true and the delay zero at once.
+        After each thousand reads the clock advances by 1 ns, then 2 ns, 4 ns and so on up to about 1 µs. Without this, a loop such as
+        ``while now() - start < 15: sleep(start + 15 - now())`` could spin forever, because rounding can make the condition true while the
+        delay is zero.
         """
         self.read_count += 1
         if self.read_count % READS_PER_TICK == 0:
@@ -49,12 +53,12 @@ class Clock:
         return (self.read_ns() - self.origin_ns) / SECOND
 
     def deadline_ns(self, seconds: float | None) -> int | None:
-        """When a timeout ends: in whole microseconds, and in the future unless it is zero. None stays None."""
+        """Return the time at which a timeout expires, or None for no timeout. A positive timeout is rounded up to microseconds."""
         if seconds is None:
             return None
         return self.now_ns() + (max(whole_microseconds_ns(seconds), MICROSECOND) if seconds > 0 else 0)
 
 
 def whole_microseconds_ns(seconds: float) -> int:
-    """Round up to microseconds, ignoring the error of a float."""
+    """Convert seconds to nanoseconds, rounded up to whole microseconds. An excess of up to 0.25 µs counts as float error."""
     return math.ceil(min(seconds, SLEEP_SECONDS_MAX) * 1e6 - 0.25) * MICROSECOND

@@ -1,4 +1,8 @@
-"""Which process the calling thread belongs to."""
+"""Tracks which simulated process, if any, the calling thread belongs to, and defines the exceptions of processes.
+
+A simulated process is user code that runs in real threads on the simulation's virtual clock. The patched standard library functions check
+``current.thread`` to choose between virtual and real behaviour.
+"""
 
 import threading
 from collections.abc import Iterator
@@ -10,7 +14,7 @@ from kubesim.kernel.loop import Kernel
 
 
 class Killed(BaseException):
-    """Unwinds the threads of a process that was killed. Like ``SystemExit``, it passes ``except Exception``."""
+    """Raised in the threads of a killed process to unwind them. Like ``SystemExit``, it is not caught by ``except Exception``."""
 
 
 class ProcessError(Error, RuntimeError):
@@ -22,11 +26,11 @@ class _Current(threading.local):
 
 
 current = _Current()
-open_runtimes: list[Any] = []  # each Runtime that has threads
+open_runtimes: list[Any] = []  # every ``Runtime`` (the thread scheduler of a process) that has not been closed
 
 
 def in_process(kernel: Kernel) -> bool:
-    """Whether the caller is a process of this kernel, and so must wait for the kernel in place of running it."""
+    """Whether the caller runs in a process of this kernel. Such a caller must yield to the kernel instead of running it."""
     return current.thread is not None and current.thread.runtime.kernel is kernel
 
 
@@ -37,13 +41,13 @@ def check_alive() -> None:
 
 
 def running(kernel: Kernel) -> list[str]:
-    """The names of the kernel's live processes. ``os.fork`` does not copy their threads."""
+    """Return the names of the kernel's live processes. They would not survive ``os.fork``, which does not copy threads."""
     return [each.name for each in open_runtimes if each.kernel is kernel]
 
 
 @contextmanager
 def outside() -> Iterator[None]:
-    """Use the real clock, locks and sockets in this block, also in a process."""
+    """Treat the calling thread as belonging to no process in this block, so that it uses the real clock, locks and sockets."""
     thread, current.thread = current.thread, None
     try:
         yield

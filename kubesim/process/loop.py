@@ -1,4 +1,8 @@
-"""An asyncio event loop that has a given clock and runs only when it is told to."""
+"""An asyncio event loop that reads a supplied clock and that its owner runs step by step with ``run_until_idle``.
+
+Where an ordinary loop would sleep until its next timer, this one stops, so that the simulation can advance virtual time. It is the base of
+the event loops of simulated processes and simulated servers.
+"""
 
 import asyncio
 import math
@@ -12,7 +16,7 @@ RESOLUTION_SECONDS = 1e-6
 
 
 class _Selector(selectors.DefaultSelector):
-    """Leaves waiting to its loop."""
+    """A selector that lets its loop decide whether and how long to wait."""
 
     loop: "SteppedLoop"
 
@@ -21,11 +25,13 @@ class _Selector(selectors.DefaultSelector):
 
 
 class SteppedLoop(asyncio.SelectorEventLoop):
-    """``clock`` gives the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running.
+    """An event loop that stops when it is idle.
+
+    ``clock`` returns the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running.
 
     Attributes:
-        ports: Where it serves processes. They wait in virtual time for sockets that are connected there.
-        has_open_requests: Whether such a client waits for a response.
+        ports: The loopback ports on which this loop serves simulated processes. They wait in virtual time on sockets connected to these.
+        has_open_requests: Returns whether a client of this loop is waiting for a response.
     """
 
     def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = bool) -> None:
@@ -35,11 +41,12 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         self.on_work = on_work
         self.ports: set[int] = set()
         self.has_open_requests: Callable[[], bool] = bool
-        self.wait_seconds = self.deadline = self._reached = 0.0
+        self.wait_seconds = self.deadline = 0.0  # see ``run_until_idle``
+        self._time_floor = 0.0  # ``time()`` returns at least this
         self._keeps_waiting: Callable[[], bool] | None = None
         super().__init__(selector)
         self._clock_resolution = RESOLUTION_SECONDS
-        self._transports: dict[int, Any] = {}  # not weak, as asyncio has it: abandoned connections are closed too
+        self._transports: dict[int, Any] = {}  # replaces asyncio's weak dict, so that abandoned connections can be closed too
 
     def wait_for_events(self, select: Callable[[float], Any], timeout: float | None) -> Any:
         """Poll the sockets, and stop the loop where an ordinary one would sleep."""
@@ -54,14 +61,17 @@ class SteppedLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         """The time of the loop's clock."""
-        return max(self.clock(), self._reached)
+        return max(self.clock(), self._time_floor)
 
     def skip_to(self, when: float) -> None:
         """Let the time be at least ``when``."""
-        self._reached = max(self._reached, when)
+        self._time_floor = max(self._time_floor, when)
 
     def reach_next_timer(self) -> bool:
-        """Round the time up to a timer that is due within the resolution. Code that sleeps "for the rest" would spin otherwise."""
+        """Advance the time to the next timer if that is due within ``RESOLUTION_SECONDS``, and return whether it is.
+
+        Otherwise code that sleeps for the time remaining until a deadline would spin on a tiny remainder.
+        """
         heap = vars(self)["_scheduled"]
         is_due = bool(heap) and heap[0].when() < self.time() + RESOLUTION_SECONDS
         if is_due:
@@ -77,10 +87,10 @@ class SteppedLoop(asyncio.SelectorEventLoop):
     def run_until_idle(
         self, wait_seconds: float = 0.0, deadline: float = math.inf, keeps_waiting: Callable[[], bool] | None = None
     ) -> None:
-        """Run until nothing is due and the sockets have been silent for ``wait_seconds`` of real time.
+        """Run until no callback is due and no socket has been ready for ``wait_seconds`` of real time.
 
-        It does not wait past ``deadline``, a ``time.monotonic``, or once ``keeps_waiting()`` is false. It may be called from a callback
-        or task of another loop.
+        The loop stops waiting for sockets at ``deadline``, a real monotonic time, or once ``keeps_waiting()`` is false. This method may be
+        called from a callback or task of another event loop.
         """
         outer = asyncio._get_running_loop()
         task = outer and asyncio.current_task(outer)

@@ -1,4 +1,8 @@
-"""A function that runs on a kernel's clock, and the set of such functions on one kernel."""
+"""``Process`` runs a user's function on the simulation's virtual clock, and ``Processes`` manages all such functions of one kernel.
+
+The function runs in a real thread, but never at the same time as the simulation. A kernel event runs one round, in which the process's
+threads execute until all of them are blocked. ``Runtime`` implements the rounds; this module decides when they happen.
+"""
 
 import inspect
 from collections.abc import Callable
@@ -14,7 +18,7 @@ from kubesim.process.clock import Clock
 from kubesim.process.current import Killed, ProcessError, current
 from kubesim.process.waiting import wait
 
-if TYPE_CHECKING:  # these import asyncio and time-machine, which wait for the first spawn
+if TYPE_CHECKING:  # these import asyncio and time-machine, so they are imported only at the first spawn
     from kubesim.process.loop import SteppedLoop
     from kubesim.process.runtime import Runtime
     from kubesim.process.server_loop import ServerLoop
@@ -23,15 +27,15 @@ TIMEOUT_SECONDS = 30
 
 
 class Process:
-    """A plain or ``async`` function that takes turns with the simulation. ``spawn`` returns one.
+    """A regular or ``async`` function that runs on the virtual clock, alternating with the simulation. ``spawn`` returns one.
 
     It ends when the function returns or raises, or when it is killed; its other threads and tasks end with it. An exception is
     raised again by the call that runs the simulation, such as ``run_for``.
 
     Attributes:
-        name (str): Names it in errors and faults, and seeds its random numbers.
-        result (Any): What the function has returned.
-        error (BaseException | None): What it has raised.
+        name (str): Identifies the process in errors and faults, and seeds its random numbers.
+        result (Any): The function's return value.
+        error (BaseException | None): The exception that the function has raised.
     """
 
     def __init__(self, kernel: Kernel, function: Callable[[], Any], name: str, timeout: float = TIMEOUT_SECONDS) -> None:
@@ -51,7 +55,10 @@ class Process:
         self._on_end: list[Callable[[], object]] = []
 
     def __repr__(self) -> str:
-        state = "ended" if not self.is_alive else "paused" if self.is_paused else "running"
+        if not self.is_alive:
+            state = "ended"
+        else:
+            state = "paused" if self.is_paused else "running"
         return f"<Process {self.name}: {state}>"
 
     @property
@@ -65,14 +72,14 @@ class Process:
         return self._pause_count > 0
 
     def kill(self) -> None:
-        """End it at once, as SIGKILL would. Its ``finally`` blocks run, but can neither wait nor send a request."""
+        """End the process at once, as SIGKILL would. Its ``finally`` blocks run, but can neither wait nor send a request."""
         runtime = self.runtime
         self._end()
         if current.thread is not None and current.thread.runtime is runtime:
             raise Killed
 
     def restart(self) -> None:
-        """Kill it if it is alive, and call the function anew. The first turn comes when the simulation next runs."""
+        """Kill the process if it is alive, and call the function again. It starts when the simulation next runs."""
         from kubesim.process.runtime import Runtime
 
         self._end()
@@ -86,7 +93,7 @@ class Process:
         self.wake()
 
     def pause(self) -> None:
-        """Freeze it, as SIGSTOP or a long garbage collection would. The clock goes on; timers and responses wait for ``resume``."""
+        """Freeze the process, as SIGSTOP or a long GC pause would. The clock goes on; timers and responses wait for ``resume``."""
         self._pause_count += 1
         if self.runtime is not None:
             self.runtime.is_suspended = True
@@ -99,13 +106,13 @@ class Process:
         self.wake()
 
     def join(self, timeout: Duration = "1h") -> Any:
-        """Let virtual time pass until it has ended, and return its result: None if it was killed.
+        """Let virtual time pass until the process has ended. Return the function's result, or None if it was killed.
 
         Args:
             timeout: A string such as ``"30s"``, or a ``timedelta``.
 
         Raises:
-            TimeoutError: It is still alive then.
+            TimeoutError: The process is still alive after ``timeout``.
             Exception: Whatever the function has raised.
         """
         timeout_ns = duration_ns("timeout", timeout)
@@ -122,14 +129,14 @@ class Process:
 
     def _wait_for_end(self, timeout_ns: int) -> None:
         def start(done: Callable[[None], None]) -> None:
-            # `wait` has a timeout too, but its TimeoutError could not be told from one that a function raises.
+            # `wait` has a timeout too, but its TimeoutError would be indistinguishable from one that the function raises.
             timer = self.kernel.after(timeout_ns, done, None, priority=PRIORITY_STANDING + 1)
             self._on_end += (partial(self.kernel.cancel, timer), partial(done, None))
 
         wait(self.kernel, start)
 
     def wake(self) -> None:
-        """Give it a turn in this instant, to see whether what it waits for has happened."""
+        """Schedule a round at the current virtual time, so that blocked threads check whether they can continue."""
         if self.runtime is not None:
             self._wakeup.set()
 
@@ -150,13 +157,14 @@ class Process:
             self.result, runtime.is_dead = result, True
 
     def _prepare(self, runtime: "Runtime") -> None:
-        """Called for each life, before its first turn."""
+        """A hook for subclasses, called at each start or restart before the function runs."""
 
     def _environment(self) -> AbstractContextManager[object]:
-        """What has to be in place while the process runs."""
+        """A hook for subclasses: return a context manager that is entered around each round."""
         return nullcontext()
 
     def _turn(self) -> None:
+        """Run the process's threads until all are blocked. Then handle its exit, or set a timer for its next timeout."""
         from kubesim.process.runtime import Hang
 
         runtime = self.runtime
@@ -172,7 +180,7 @@ class Process:
             runtime.is_dead = True
         except ProcessError as error:
             runtime.error, runtime.is_dead = error, True
-        if runtime is not self.runtime:
+        if runtime is not self.runtime:  # it was killed or restarted during the round
             return
         if runtime.is_dead:
             self._on_exit(runtime.error)
@@ -206,7 +214,7 @@ class Process:
 
 
 class Processes:
-    """The functions that were spawned on one kernel. ``close`` ends them; until then each has a thread.
+    """The functions that were spawned on one kernel. Call ``close`` to end them and free their threads.
 
     >>> import time
     >>> processes = Processes(Kernel(seed=1))
@@ -224,7 +232,7 @@ class Processes:
 
     @property
     def alive(self) -> list[Process]:
-        """Those that have not ended, oldest first."""
+        """The processes that have not ended, oldest first."""
         return [each for each in self._all.values() if each.is_alive]
 
     @property
@@ -244,10 +252,10 @@ class Processes:
         """Call ``function(*arguments)`` as a process, once the kernel runs.
 
         Args:
-            function: A plain or ``async`` function.
+            function: A regular or ``async`` function.
             *arguments: Its arguments.
-            name: By default the function's, numbered if it is taken.
-            timeout: After so many real seconds without waiting for the simulation, it counts as hanging.
+            name: Defaults to the function's name, with a number appended if that name is in use.
+            timeout: The process counts as hung if it runs for this many real seconds without waiting for the simulation.
 
         Raises:
             TypeError: ``function`` is not callable.
@@ -255,7 +263,7 @@ class Processes:
         """
         call = bind(function, arguments)
         if name is None:
-            name = self._free_name(default_name(function))
+            name = self._unused_name(default_name(function))
         elif name in self._all and self._all[name].is_alive:
             raise ValueError(f"name is {name!r}; expected a name that no live process has")
         process = self._all[name] = Process(self.kernel, call, name, timeout)
@@ -263,7 +271,7 @@ class Processes:
         process.restart()
         return process
 
-    def _free_name(self, stem: str) -> str:
+    def _unused_name(self, stem: str) -> str:
         name, number = stem, 1
         while name in self._all:
             number += 1
@@ -279,7 +287,7 @@ class Processes:
 
 
 def bind(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Callable[[], Any]:
-    """The call that a process makes. Raises TypeError for anything but a function."""
+    """Return ``function`` with its arguments bound. Raises TypeError if it is not callable, or is a coroutine object."""
     if inspect.iscoroutine(function):
         function.close()
         raise TypeError(f"expected a function, not a coroutine: write spawn({function.__name__}, *arguments), without calling it")
@@ -289,6 +297,6 @@ def bind(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Callable[[
 
 
 def default_name(function: Callable[..., Any]) -> str:
-    """The name of a function, also through ``partial``."""
+    """Return the name of a function, or of the function that a ``partial`` wraps; "function" if it has no valid name."""
     name = getattr(getattr(function, "func", function), "__name__", "")
     return name if name.isidentifier() else "function"

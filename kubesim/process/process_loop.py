@@ -1,4 +1,8 @@
-"""The asyncio event loop of a process. Where an ordinary loop sleeps, this one gives up its thread's turn."""
+"""The asyncio event loop of a simulated process (user code that runs on the simulation's virtual clock).
+
+Where an ordinary loop would sleep, this one blocks its thread and yields to the simulation, which resumes it when a socket is ready or a
+timer is due in virtual time.
+"""
 
 import asyncio
 import signal
@@ -17,12 +21,12 @@ CANCELLATIONS_MAX = 50  # a task may catch its cancellation and wait again
 
 
 class ProcessLoop(SteppedLoop):
-    """Runs in a thread of ``runtime``. Each ``run_in_executor`` gets a thread of the process."""
+    """An event loop in a thread of ``runtime``, the process's thread scheduler. Each ``run_in_executor`` call gets a new thread."""
 
     def __init__(self, runtime: Any) -> None:
         self.runtime = runtime
         self._is_ending = False
-        self._executor_calls: dict[asyncio.Future[Any], None] = {}
+        self._executor_calls: dict[asyncio.Future[Any], None] = {}  # an ordered set of the calls in progress
         self._background: set[asyncio.Task[Any]] = set()
         super().__init__(runtime.clock.monotonic, runtime.wake)
 
@@ -30,13 +34,15 @@ class ProcessLoop(SteppedLoop):
         """Wait in virtual time for a socket, a timer or a callback from another thread."""
         if self._is_ending:
             return super().wait_for_events(select, timeout)
-        thread, events = current.thread, select(0)
+        thread = current.thread
+        events = select(0)
         if events or timeout == 0 or self.reach_next_timer():
             return events
         callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]
         thread.loop = self
         try:
-            thread.block(lambda: callbacks or select(0), self._time_ns(timers[0].when()) if timers else None)
+            deadline_ns = self._time_ns(timers[0].when()) if timers else None
+            thread.block(lambda: callbacks or select(0), deadline_ns)
         finally:
             thread.loop = None
         self.reach_next_timer()
@@ -54,14 +60,14 @@ class ProcessLoop(SteppedLoop):
         return self.runtime.clock.origin_ns + whole_microseconds_ns(when)
 
     def spawn(self, work: Any) -> "asyncio.Task[Any]":
-        """Start a task and keep it alive."""
+        """Start a task, and keep a reference to it so that it is not garbage collected."""
         task = self.create_task(work)
         self._background.add(task)
         task.add_done_callback(self._background.discard)
         return task
 
     async def create_server(self, factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
-        """Listen, on loopback in place of all interfaces."""
+        """Start a server. One that would listen on all interfaces listens only on loopback."""
         if options.get("sock") is None and host in (None, "", "0.0.0.0", "::"):
             host = LOOPBACK
         server = await super().create_server(factory, host, port, **options)
@@ -70,13 +76,13 @@ class ProcessLoop(SteppedLoop):
         return server
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
-        """Connect a socket, and note its port."""
+        """Connect a socket, and record its local port in ``runtime.async_ports``."""
         await super().sock_connect(sock, address)
         if sock.family == socket.AF_INET:
             self.runtime.async_ports.add(sock.getsockname()[1])
 
     def add_signal_handler(self, *_: Any) -> None:  # type: ignore[override]
-        """Do nothing: a process is sent no signals."""
+        """Do nothing, because a simulated process receives no signals."""
 
     def call_at(self, when: float, callback: Any, *arguments: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
         """Set a timer, except the one with which kopf kills the whole interpreter ten minutes after it began to exit."""
@@ -103,8 +109,13 @@ class ProcessLoop(SteppedLoop):
             raise
         except BaseException as error:
             finish = partial(future.set_exception, RuntimeError(repr(error)) if isinstance(error, StopIteration) else error)
+
+        def finish_unless_cancelled() -> None:
+            if not future.done():
+                finish()
+
         with suppress(RuntimeError):  # the loop is closed
-            self.call_soon_threadsafe(lambda: future.done() or finish())
+            self.call_soon_threadsafe(finish_unless_cancelled)
 
     def run_to_end(self, work: Any) -> Any:
         """Run a coroutine as ``asyncio.run`` does, and close the loop."""

@@ -1,4 +1,9 @@
-"""One life of a process: its threads, their scheduling, and what has to end with it."""
+"""The cooperative thread scheduler of a simulated process (user code that runs on the simulation's virtual clock).
+
+A ``Runtime`` lasts from one start of the process until its exit or kill. It owns the process's threads and the resources that must be
+released with them. The simulation kernel's thread calls ``run_round``, which resumes one thread at a time and waits until that thread
+blocks again. So the threads and the simulation normally never run concurrently, which keeps runs deterministic.
+"""
 
 import os
 import random
@@ -15,36 +20,37 @@ from kubesim.process.loop import SteppedLoop
 from kubesim.process.patches import patched
 from kubesim.process.thread import ProcessThread, interrupt, serves_forever
 
-# A thread that is silent for so long may be blocked in C code on a simulated server, so the servers run beside it from then on.
+# A thread that has not yielded after this many real seconds may be blocked in C code, waiting for a simulated server. From then on, the
+# servers run concurrently with it.
 UNANNOUNCED_WAIT_SECONDS = 0.25
-EXIT_SECONDS = 1.0  # for a killed thread to unwind, and again after it was interrupted
+EXIT_SECONDS = 1.0  # how long to wait for a killed thread to unwind, and again after interrupting it
 
 
 class Hang(ProcessError):
-    """A round has used up its real time. The message is the stack of the thread that had the turn."""
+    """A round has exceeded its real-time limit. The message is the stack of the thread that was running."""
 
 
 class Runtime:
-    """Runs threads in rounds. In a round each thread that can run gets the turn, oldest first, until all are blocked.
+    """Runs a process's threads in rounds. A round resumes each runnable thread, oldest first, until all are blocked.
 
     Attributes:
         on_wake: Called when a thread may be able to run again; the owner then schedules a round.
         on_connect: Called with the port before the process connects to a loopback address.
-        on_real_wait: Called from time to time while a thread waits for something real.
+        on_real_wait: Called periodically while a thread waits in real time, for example for a subprocess.
         servers: The event loops of simulated servers. They run whenever the threads are blocked.
         async_ports: The local ports of the connections that the process's event loops have made.
         listeners: The protocol factory and TLS context of each asyncio server of the process, by port.
-        leftovers: Ends the subprocesses, servers and connections of the process.
-        after_close: What is released once the threads have ended.
-        free_threads: Threads that it has started and that run on the real clock.
-        has_helpers: It has started a subprocess or such a thread, or waited for one.
-        entropy: The source of ``uuid4`` and ``secrets``.
-        is_suspended: No thread gets the turn.
+        cleanups: The callbacks that end the process's subprocesses, servers and connections.
+        after_close: The callbacks that run once the threads have ended.
+        unmanaged_threads: The threads that the process has started, but that run unscheduled on the real clock.
+        has_real_time_helpers: The process has started or waited for a subprocess or an unmanaged thread.
+        entropy: The seeded source of ``uuid4`` and ``secrets``.
+        is_suspended: The process is paused, so no thread is resumed.
         error: The first exception that has ended one of its threads.
     """
 
-    adopts_threads = True  # the threads that it starts take turns too, and locks and new event loops wait in virtual time
-    silence_seconds = 0.05  # between two calls of ``on_silence``
+    adopts_threads = True  # threads that the process starts are scheduled too, and its locks and new event loops wait in virtual time
+    silence_seconds = 0.05  # the real time between two calls of ``should_stop_waiting``
 
     def __init__(self, kernel: Kernel, name: str, clock: Clock, seed: int, on_wake: Callable[[], object]) -> None:
         self.kernel = kernel
@@ -62,23 +68,23 @@ class Runtime:
         self.free_threads: list[threading.Thread] = []
         self.entropy = random.Random(seed)
         self.error: BaseException | None = None
-        self.is_dead = self.is_suspended = self.is_in_round = self.has_helpers = False
+        self.is_dead = self.is_suspended = self.is_in_round = self.has_real_time_helpers = False
         self._random_state = random.Random(seed + 1).getstate()
         self._signals: SimpleQueue[None] = SimpleQueue()
-        self._is_serving_beside = self._must_close = False
+        self._is_serving_concurrently = self._must_close = False
         self.after_close = ExitStack()
         self.after_close.enter_context(patched())
         open_runtimes.append(self)
         self.after_close.callback(open_runtimes.remove, self)
 
     def start_thread(self, function: Callable[[], object]) -> ProcessThread:
-        """Start a thread that calls ``function`` in its first turn."""
+        """Start a thread of the process. It calls ``function`` when it is first resumed."""
         with outside():
             thread = threading.Thread(target=function, name=f"kubesim-{self.name}", daemon=True)
             return self.adopt(thread, threading.Thread.start)
 
     def adopt(self, thread: threading.Thread, start: Callable[[threading.Thread], object]) -> ProcessThread:
-        """Start a thread as one of the process's."""
+        """Put a new thread under this scheduler's control, and start it with ``start``."""
         adopted = ProcessThread(self, thread)
         with outside():
             start(thread)
@@ -86,22 +92,22 @@ class Runtime:
         return adopted
 
     def on_error(self, thread: ProcessThread, error: BaseException) -> None:
-        """An uncaught exception ends the process. As in Python, ``sys.exit`` in a further thread ends only that thread."""
+        """End the process because of an uncaught exception. As in Python, ``sys.exit`` in a secondary thread ends only that thread."""
         if not self.is_dead and not isinstance(error, SystemExit):
             self.error, self.is_dead = error, True
 
     def wake(self) -> None:
-        """Ask for a round. A thread that has the turn need not: its round looks at all threads again."""
+        """Request a round. Does nothing if called by a thread of this process, because the current round checks all threads again."""
         if not self.is_dead and (current.thread is None or current.thread.runtime is not self):
             self.on_wake()
 
     def notify(self, thread: ProcessThread) -> None:
-        """Tell the kernel's thread that ``thread`` has blocked or finished, or waits for something real."""
+        """Signal the kernel's thread that ``thread`` has blocked, has finished, or has begun to wait in real time."""
         self._signals.put(None)
-        if self._is_serving_beside:
+        if self._is_serving_concurrently:
             for server in self.servers:
                 with suppress(RuntimeError):  # a thread that hung may outlive the loop
-                    server.call_soon_threadsafe(bool)
+                    server.call_soon_threadsafe(bool)  # a no-op callback, which wakes the loop
         elif not self.is_in_round and not self.is_dead:
             self.on_wake()
 
@@ -110,14 +116,14 @@ class Runtime:
         return min((each.deadline_ns for each in self.threads if each.deadline_ns is not None), default=None)
 
     def timers_ns(self) -> list[int]:
-        """When all pending timers are due. An event loop that is blocked by a synchronous call runs none."""
+        """When all pending timers are due. The timers of an event loop that is stuck in a blocking call are left out."""
         due = [each.deadline_ns for each in self.threads if each.loop is None and each.deadline_ns is not None]
         return due + [time_ns for each in self.threads if each.loop is not None for time_ns in each.loop.timers_ns()]
 
     # -- rounds
 
     def run_round(self, timeout: float) -> None:
-        """Run the threads and the servers in turn until all are blocked. Raises Hang after ``timeout`` real seconds."""
+        """Alternate between the threads and the servers until all are blocked. Raises Hang after ``timeout`` real seconds."""
         if self.pid != os.getpid():
             raise ProcessError(f"{self.name} cannot run in a forked process, which has none of its threads")
         try:
@@ -129,7 +135,10 @@ class Runtime:
 
     @contextmanager
     def _round(self) -> Iterator[None]:
-        """The process has a state of ``random`` of its own. The caller may be another process, whose patches must not act here."""
+        """Swap in the process's own state of the ``random`` module for one round.
+
+        Also clear ``current.thread``: the caller may be a thread of another process, and the scheduler needs the unpatched functions.
+        """
         caller, current.thread = current.thread, None
         outer_state = random.getstate()
         random.setstate(self._random_state)
@@ -144,79 +153,83 @@ class Runtime:
 
     def _run_until_blocked(self, deadline: float) -> None:
         for thread in [each for each in self.threads if each.is_running and not each.is_detached]:
-            self._await(thread, deadline)
-        self._run_each(deadline)
+            self._wait_for_yield(thread, deadline)
+        self._run_runnable_threads(deadline)
         has_run = True
         while has_run:
-            self._serve()
-            has_run = self._run_each(deadline)
+            self._run_servers()
+            has_run = self._run_runnable_threads(deadline)
 
-    def _run_each(self, deadline: float) -> bool:
-        """Give each thread that can run the turn; return whether there was one."""
+    def _run_runnable_threads(self, deadline: float) -> bool:
+        """Run each thread that is not blocked, and return whether there was any."""
         has_run = False
         for thread in [*self.threads]:
             while not self.is_dead and not self.is_suspended and thread.can_run(self.clock.now_ns()):
                 has_run = True
-                self._run(thread, deadline)
+                self._run_thread(thread, deadline)
                 if not thread.needs_server:
                     break
-                self._serve()  # a request that is answered at once does not let other threads in
+                self._run_servers()  # if the server responds at once, this thread continues before any other
             if thread.is_finished:
                 self._reap(thread)
         return has_run
 
-    def _run(self, thread: ProcessThread, deadline: float) -> None:
+    def _run_thread(self, thread: ProcessThread, deadline: float) -> None:
         if real_seconds() > deadline:
             raise Hang(thread.stack())
         self.clock.read_count = 0
         thread.resume()
-        self._await(thread, deadline)
+        self._wait_for_yield(thread, deadline)
 
-    def _serve(self) -> None:
+    def _run_servers(self) -> None:
         for server in self.servers:
             if not server.is_running():
                 server.run_until_idle()
 
-    def _await(self, thread: ProcessThread, deadline: float) -> None:
-        """Wait until the thread hands the turn back, or ``on_silence`` says to go on without it."""
+    def _wait_for_yield(self, thread: ProcessThread, deadline: float) -> None:
+        """Wait until the thread blocks or finishes, or ``should_stop_waiting`` is true. Raises Hang at ``deadline``."""
         self._wait(thread, min(UNANNOUNCED_WAIT_SECONDS, deadline - real_seconds()), until_real_wait=True)
         while thread.is_running and not self.is_dead:
             if real_seconds() > deadline:
                 raise Hang(thread.stack())
             self.on_real_wait()
-            self._serve_beside(thread, deadline)
+            self._serve_concurrently(thread, deadline)
             if thread.is_running and self.on_silence(thread):
                 return
 
     def _wait(self, thread: ProcessThread, seconds: float, until_real_wait: bool = False) -> None:
         end = real_seconds() + seconds
-        while thread.is_running and not (until_real_wait and thread.waits_outside):
+        while thread.is_running and not (until_real_wait and thread.is_in_real_wait):
             try:
                 self._signals.get(timeout=max(end - real_seconds(), 0))
             except Empty:
                 return
 
-    def _serve_beside(self, thread: ProcessThread, deadline: float) -> None:
-        """Answer requests while a thread runs, until it blocks or the servers have been silent for a while."""
+    def _serve_concurrently(self, thread: ProcessThread, deadline: float) -> None:
+        """Serve requests while a thread runs, until it blocks or the servers have been idle for ``poll_seconds``."""
         servers = [each for each in self.servers if not each.is_running()]
         if not servers:
             self._wait(thread, self.silence_seconds)
-        self._is_serving_beside = True
+        self._is_serving_concurrently = True
         try:
             for server in servers:
                 server.run_until_idle(self.silence_seconds, deadline, lambda: thread.is_running)
         finally:
-            self._is_serving_beside = False
+            self._is_serving_concurrently = False
 
     def on_silence(self, thread: ProcessThread) -> bool:
-        """Whether to go on without a thread that still runs: it waits for a helper, whose request needs virtual time to pass."""
-        return self.has_helpers and any(server.has_open_requests() for server in self.servers)
+        """Whether the round should go on without a thread that is still running.
+
+        That is necessary if the thread may be waiting for a subprocess or an unmanaged thread whose request to a simulated server can only
+        complete once virtual time passes.
+        """
+        return self.has_real_time_helpers and any(server.has_open_requests() for server in self.servers)
 
     def _reap(self, thread: ProcessThread) -> None:
         thread.thread.join(EXIT_SECONDS)
         self.threads.remove(thread)
 
-    # -- the end
+    # -- termination
 
     def close(self) -> None:
         """Kill the process and wait for its threads to unwind. In the middle of a round, that happens at the round's end."""

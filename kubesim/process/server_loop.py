@@ -1,4 +1,7 @@
-"""The event loop of a simulated server that real clients reach on loopback."""
+"""The asyncio event loop of a simulated server, which real client libraries reach over loopback sockets.
+
+The loop has no thread of its own. It is run step by step from the simulation, and its timers use the simulation kernel's virtual clock.
+"""
 
 import asyncio
 import socket
@@ -15,7 +18,7 @@ from kubesim.process.process_loop import LOOPBACK
 
 
 class ServerLoop(SteppedLoop):
-    """Runs inside kernel events, on the kernel's clock. ``wake_clients`` is called when it may have written to its sockets."""
+    """An event loop that kernel events run until it is idle. It calls ``wake_clients`` when it may have written to its sockets."""
 
     def __init__(self, kernel: Kernel, wake_clients: Callable[[], object]) -> None:
         self._kernel = kernel
@@ -28,7 +31,8 @@ class ServerLoop(SteppedLoop):
 
     def listen(self, factory: Callable[[], asyncio.BaseProtocol]) -> asyncio.Server:
         """Serve a protocol on a free loopback port."""
-        listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # named, so that asyncio sets TCP_NODELAY
+        # asyncio sets TCP_NODELAY only on sockets that were created with IPPROTO_TCP.
+        listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         listener.bind((LOOPBACK, 0))
         self.ports.add(listener.getsockname()[1])
         task = self.create_task(self.create_server(factory, sock=listener))
@@ -37,7 +41,7 @@ class ServerLoop(SteppedLoop):
         return task.result()
 
     def flush(self) -> None:
-        """Let the clients see what a kernel callback has written to a transport, or that it has closed one."""
+        """Schedule a run of the loop, so that clients see what a kernel callback has written to a transport, or its closing."""
         self._wakeup.set()
 
     def _on_wakeup(self) -> None:
@@ -45,7 +49,7 @@ class ServerLoop(SteppedLoop):
         self._wake_clients()
 
     def run_until_idle(self, *arguments: Any, **options: Any) -> None:
-        """Run as ``SteppedLoop`` does, and have the kernel come back for the next timer."""
+        """Run until the loop is idle, and then schedule a background kernel timer for the loop's next timer."""
         with outside():
             super().run_until_idle(*arguments, **options)
         when = min(self.timers(), default=None)

@@ -1,4 +1,8 @@
-"""One thread of a process, and how it hands the turn to the kernel's thread and gets it back."""
+"""One thread of a simulated process (user code that runs on the simulation's virtual clock).
+
+The thread and the simulation kernel's thread run alternately, like coroutines. The process's scheduler, ``Runtime``, calls ``resume`` and
+waits; the thread runs until it calls ``block``, which yields control back.
+"""
 
 import _thread
 import ctypes
@@ -12,38 +16,39 @@ from typing import Any, NoReturn
 
 from kubesim.process.current import Killed, current
 
+# Limits on how often a killed thread may catch ``Killed`` before stronger measures are taken; see ``check_alive``.
 KILLS_BEFORE_TRACING = 200  # well above what finally blocks and the cancellation of tasks need
 KILLS_MAX = 1_000
 
 
 class ProcessThread:
-    """Makes a ``threading.Thread`` that has not started yet run only between ``resume`` and its next ``block``.
+    """Wraps a ``threading.Thread`` that has not started yet, so that it runs only between ``resume`` and its next ``block``.
 
     Attributes:
-        is_running: It has the turn, or the process has gone on without waiting for it.
-        waits_outside: In this turn it has begun to wait for something real, such as a subprocess.
-        is_detached: It waits for something real, and its process no longer waits for it.
-        needs_server: It has blocked on a socket whose simulated server has not seen its request yet.
-        loop: The event loop that it runs, whose timers count as the process's.
+        is_running: The thread has been resumed and has not blocked since, even if the scheduler has stopped waiting for it.
+        is_in_real_wait: Since it was resumed, the thread has begun to wait in real time, for example for a subprocess.
+        is_detached: The thread waits in real time, and the scheduler no longer waits for it.
+        needs_server: The thread has blocked on a socket whose simulated server has not seen the request yet.
+        loop: The event loop in which the thread is blocked, if any. Its timers count as timers of the process.
     """
 
     def __init__(self, runtime: Any, thread: threading.Thread) -> None:
         self.runtime = runtime
         self.thread = thread
-        self.is_running = self.is_finished = self.waits_outside = self.is_detached = self.needs_server = False
+        self.is_running = self.is_finished = self.is_in_real_wait = self.is_detached = self.needs_server = False
         self.deadline_ns: int | None = None
         self.loop: Any = None
         self._is_ready: Callable[[], object] = lambda: True
         self._kill_count = 0
-        self._turn = _thread.allocate_lock()
-        self._turn.acquire()
+        self._resume_lock = _thread.allocate_lock()  # the thread blocks on this lock, and ``resume`` releases it
+        self._resume_lock.acquire()
         self._target = thread.run
         vars(thread)["run"] = self._run
 
     def _run(self) -> None:
         current.thread = self
         try:
-            self._turn.acquire()
+            self._resume_lock.acquire()
             self.check_alive()
             self._target()
         except Killed:
@@ -54,14 +59,17 @@ class ProcessThread:
             current.thread = None
             del vars(self.thread)["run"]
             self.is_finished = True
-            self._hand_back()
+            self._yield_to_scheduler()
 
     def block(self, is_ready: Callable[[], object] = bool, deadline_ns: int | None = None) -> None:
-        """Give up the turn until ``is_ready()`` or the deadline. Whatever makes it true from outside the process calls ``runtime.wake``."""
+        """Yield to the scheduler until ``is_ready()`` is true or the virtual time is ``deadline_ns``. By default, only the deadline counts.
+
+        Code outside the process that makes ``is_ready()`` true must call ``runtime.wake``.
+        """
         self.check_alive()
         self._is_ready, self.deadline_ns = is_ready, deadline_ns
-        self._hand_back()
-        self._turn.acquire()
+        self._yield_to_scheduler()
+        self._resume_lock.acquire()
         self.check_alive()
 
     def wait_for(self, is_ready: Callable[[], object], seconds: float | None) -> bool:
@@ -70,48 +78,48 @@ class ProcessThread:
             self.block(is_ready, self.runtime.clock.deadline_ns(seconds))
         return bool(is_ready())
 
-    def _hand_back(self) -> None:
+    def _yield_to_scheduler(self) -> None:
         self.is_running = False
         self.runtime.notify(self)
 
     def begin_real_wait(self) -> None:
-        """Announce a wait for another thread or program, which may need the simulated servers to answer meanwhile."""
-        if not self.waits_outside:
-            self.waits_outside = self.runtime.has_helpers = True
+        """Announce a real-time wait for another thread or program, so that the simulated servers keep running meanwhile."""
+        if not self.is_in_real_wait:
+            self.is_in_real_wait = self.runtime.has_real_time_helpers = True
             self.runtime.notify(self)
 
     def can_run(self, now_ns: int) -> bool:
-        """Whether what it blocks on has happened."""
+        """Whether the thread is blocked, and its condition is true or its deadline has passed."""
         if self.is_running or self.is_finished:
             return False
         return (self.deadline_ns is not None and self.deadline_ns <= now_ns) or bool(self._is_ready())
 
     def resume(self) -> None:
-        """Give it the turn."""
+        """Let the thread run until it next blocks."""
         self.is_running = True
-        self.waits_outside = self.is_detached = self.needs_server = False
+        self.is_in_real_wait = self.is_detached = self.needs_server = False
         self.deadline_ns = None
-        self._turn.release()
+        self._resume_lock.release()
 
     def check_alive(self) -> None:
         """Raise Killed if the process is dead.
 
-        A retry loop with a bare ``except`` would swallow that for ever. So a trace function raises it once more, inside the handler.
-        A thread that survives even this is blocked for good, as the last way to stop it.
+        A retry loop with a bare ``except`` would swallow that exception forever. So after ``KILLS_BEFORE_TRACING`` attempts, a trace
+        function raises it again inside the handler. After ``KILLS_MAX`` attempts, the thread is blocked permanently as a last resort.
         """
         if not self.runtime.is_dead:
             return
         self._kill_count += 1
         if self._kill_count > KILLS_MAX:
             self.is_finished = True
-            self._hand_back()
-            self._turn.acquire()
+            self._yield_to_scheduler()
+            self._resume_lock.acquire()
         if self._kill_count > KILLS_BEFORE_TRACING:
             _raise_in_next_handler()
         raise Killed
 
     def stack(self) -> str:
-        """Where the thread is, without the frames of this package and of ``threading``."""
+        """Format the thread's last four stack frames, leaving out those of this package and of ``threading``."""
         frames = traceback.extract_stack(sys._current_frames().get(self.thread.ident or 0))
         hidden = (os.path.dirname(__file__), threading.__file__)
         shown = [frame for frame in frames if not frame.filename.startswith(hidden)]
@@ -119,6 +127,7 @@ class ProcessThread:
 
 
 def _raise_in_next_handler() -> None:
+    """Install a trace function that raises Killed at the next line of user code, which is normally the exception handler."""
     def trace(frame: FrameType, event: str, argument: object) -> Any:
         return _raise_killed() if event == "line" else trace
 

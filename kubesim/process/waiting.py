@@ -1,4 +1,8 @@
-"""Blocking calls in virtual time. A process hands its turn to the kernel; any other caller runs the kernel itself."""
+"""Blocking calls that wait in virtual time.
+
+They work for two kinds of callers. A simulated process (a spawned function in its own thread) yields to the simulation kernel and is
+resumed later. Any other caller, such as a test, runs the kernel's events itself until the wait is over.
+"""
 
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -9,7 +13,7 @@ from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
 from kubesim.process.current import current, in_process
 
 Result = TypeVar("Result")
-Start = Callable[[Callable[[Result], None]], object]
+Start = Callable[[Callable[[Result], None]], object]  # starts an operation, and takes the callback that receives its result
 POLL_NS = MILLISECOND
 
 
@@ -75,7 +79,7 @@ async def wait_async(kernel: Kernel, start: Start[Result], timeout_ns: int | Non
 def wait_until(kernel: Kernel, predicate: Callable[[], Any], timeout_ns: int) -> bool:
     """Let virtual time pass until ``predicate()`` is true; return False if the timeout passes first.
 
-    A process cannot look after each event. It polls every millisecond, and less often the longer it has waited.
+    A process cannot check the predicate after every event, so it polls: every millisecond at first, and less often as time passes.
     """
     start_ns, deadline_ns = kernel.now_ns, kernel.now_ns + timeout_ns
     if in_process(kernel):
@@ -93,14 +97,14 @@ def sleep(kernel: Kernel, duration_ns: int) -> None:
     if in_process(kernel):
         current.thread.block(deadline_ns=kernel.now_ns + duration_ns)
     else:
-        wait_until(kernel, bool, duration_ns)
+        wait_until(kernel, bool, duration_ns)  # ``bool()`` is always false
 
 
 def _run_until(kernel: Kernel, predicate: Callable[[], Any], deadline_ns: int | None) -> None:
-    """Run whole instants, so that the caller never sees the middle of one."""
+    """Run the kernel until ``predicate()`` or the deadline. The predicate is checked only after all events of one timestamp."""
     limit_ns = TIME_NS_MAX if deadline_ns is None else deadline_ns
     while not predicate():
-        kernel.stopped()  # a stop() is meant for a driver, and would keep this loop from making progress
+        kernel.stopped()  # clear any pending stop(): it is meant for other run loops, and would stall this one
         next_ns = kernel.next_time()
         if not 0 <= next_ns <= limit_ns:
             if deadline_ns is not None:

@@ -1,23 +1,26 @@
-"""Changes to the standard library while any process is alive. They act in the threads of processes only."""
+"""Monkeypatches that make the standard library use virtual time in simulated processes (user code that runs on the simulation's clock).
+
+The patches are installed while any such process is alive. Threads that belong to no process keep the original behaviour.
+"""
 
 import atexit
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 
-from kubesim.process.patches import clocks, leftovers, locks, sockets
+from kubesim.process.patches import cleanup, clocks, locks, sockets
 from kubesim.process.patches.redirect import SharedPatches, redirected
 
 
 @contextmanager
 def _installed() -> Iterator[None]:
-    with clocks.installed(), locks.installed(), redirected([*sockets.REPLACEMENTS, *leftovers.REPLACEMENTS]):
+    with clocks.installed(), locks.installed(), redirected([*sockets.REPLACEMENTS, *cleanup.REPLACEMENTS]):
         yield
 
 
 _shared = SharedPatches(_installed)
-atexit.register(_shared.remove)  # the hooks cannot run while the interpreter takes their modules apart
+atexit.register(_shared.remove)  # the patches would fail once interpreter shutdown has cleared their modules
 
 
 def patched() -> AbstractContextManager[None]:
-    """Keep the changes in place. Blocks may overlap in any order."""
+    """Return a context manager that keeps the patches installed. Several may be open at once, and may exit in any order."""
     return _shared.use()

@@ -1,4 +1,8 @@
-"""Time and randomness in a process."""
+"""Patches that give a simulated process (user code that runs on the simulation's clock) virtual time and seeded randomness.
+
+Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the original function, followed by the call's arguments. The
+hooks for ``time.sleep`` and ``time.monotonic`` return ``NotImplemented`` to fall back to the original.
+"""
 
 import asyncio
 import os
@@ -35,11 +39,15 @@ def installed() -> Iterator[None]:
 
 
 def _redirect_wall_clock(stack: ExitStack) -> None:
-    """time-machine redirects every reader of the wall clock, however it was imported, to the traveller's ``time_ns``."""
+    """Make the wall clock virtual for the threads of processes.
+
+    The time-machine library routes every reader of the wall clock, however it was imported, to the ``time_ns`` method of its current
+    traveller. Replace that method with one that checks the calling thread.
+    """
     is_travelling = time_machine.escape_hatch.is_travelling()
-    outer = time_machine.traveller_stack[-1].time_ns if is_travelling else time_machine.escape_hatch.time.time_ns
+    outer_time_ns = time_machine.traveller_stack[-1].time_ns if is_travelling else time_machine.escape_hatch.time.time_ns
     traveller = stack.enter_context(time_machine.travel(0, tick=False))
-    vars(traveller)["time_ns"] = lambda: outer() if current.thread is None else current.thread.runtime.clock.read_ns()
+    vars(traveller)["time_ns"] = lambda: outer_time_ns() if current.thread is None else current.thread.runtime.clock.read_ns()
 
 
 def _sleep(seconds: float) -> Any:
@@ -50,7 +58,7 @@ def _sleep(seconds: float) -> Any:
 
 
 def _is_virtual() -> bool:
-    """An ordinary event loop sleeps in real time, so its callbacks need the real clock even in a process."""
+    """Whether the caller gets the virtual monotonic clock. An ordinary event loop sleeps in real time, so it needs the real one."""
     if current.thread is None:
         return False
     loop = asyncio._get_running_loop()
@@ -81,11 +89,12 @@ def _format_time(thread: ProcessThread, real: Function, seconds: float | None = 
 
 
 def _format_local_time(thread: ProcessThread, real: Function, *local_time: Any) -> Any:
-    return real(*local_time or [time.localtime()])
+    arguments = local_time or (time.localtime(),)
+    return real(*arguments)
 
 
 REPLACEMENTS: list[Replacement] = [
-    (time, "ctime", _format_time),  # time-machine leaves these two out
+    (time, "ctime", _format_time),  # time-machine does not patch ctime and asctime
     (time, "asctime", _format_local_time),
     (asyncio, "new_event_loop", _new_event_loop),
     (asyncio.events, "new_event_loop", _new_event_loop),  # asyncio.run

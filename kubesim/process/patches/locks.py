@@ -1,7 +1,10 @@
-"""Threads and locks in a process.
+"""Patches that make the threads and locks of a simulated process (user code that runs on the simulation's clock) wait in virtual time.
 
 ``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a lock that ``Condition.wait`` allocates for that one wait.
 Replacing that lock therefore covers them all, wherever they were created.
+
+If ``runtime.adopts_threads`` is true, new threads are scheduled by the process's runtime; otherwise they run freely in real time. Each
+function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the original function, followed by the call's arguments.
 """
 
 import _queue
@@ -62,8 +65,8 @@ class ProcessLock:
         """Wait in slices, so that the process can be killed meanwhile."""
         thread.begin_real_wait()
         end = real_seconds() + seconds
-        while (left := end - real_seconds()) > 0:
-            if self._lock.acquire(timeout=min(left, WAIT_SLICE_SECONDS)):
+        while (remaining := end - real_seconds()) > 0:
+            if self._lock.acquire(timeout=min(remaining, WAIT_SLICE_SECONDS)):
                 return True
             thread.check_alive()
         return False
@@ -102,11 +105,14 @@ class _LockFactory(type):
 
 
 class Lock(metaclass=_LockFactory):
-    """Takes the place of ``threading.Lock``."""
+    """The replacement for ``threading.Lock``."""
 
 
 class _SimpleQueueFactory(type):
-    """The C implementation of ``SimpleQueue``, on which idle workers of a thread pool block, does not use ``Condition``."""
+    """Gives processes the pure Python ``SimpleQueue``, which waits through ``Condition``.
+
+    The C implementation, on which the idle workers of a thread pool block, would bypass the patched locks.
+    """
 
     def __call__(cls, *arguments: Any, **options: Any) -> Any:
         if cls is not SimpleQueue:  # a subclass
@@ -120,7 +126,7 @@ class _SimpleQueueFactory(type):
 
 
 class SimpleQueue(_queue.SimpleQueue, metaclass=_SimpleQueueFactory):
-    """Takes the place of ``queue.SimpleQueue``."""
+    """The replacement for ``queue.SimpleQueue``."""
 
 
 def _new_reentrant_lock(thread: ProcessThread, real: Function) -> Any:
@@ -128,7 +134,7 @@ def _new_reentrant_lock(thread: ProcessThread, real: Function) -> Any:
 
 
 def _timeout_clock(thread: ProcessThread, real: Function) -> float:
-    """``threading`` and ``queue`` measure timeouts on the clock on which their locks wait."""
+    """The clock for the timeouts of ``threading`` and ``queue``: virtual if their locks wait in virtual time, otherwise real."""
     return real() if thread.runtime.adopts_threads else real_seconds()
 
 
@@ -137,12 +143,12 @@ def _start_thread(thread: ProcessThread, real: Function, new: threading.Thread) 
     runtime = thread.runtime
     if new.ident is not None:  # the real method raises the error
         real(new)
-    elif runtime.adopts_threads and not serves_forever(new) and new.name != KR8S_THREAD:  # a server answers while the clock is paused
+    elif runtime.adopts_threads and not serves_forever(new) and new.name != KR8S_THREAD:
         runtime.adopt(new, real)
-    else:
+    else:  # run it in real time; a socketserver, for example, must respond even while the virtual clock is paused
         vars(new)["run"] = partial(_run_until_killed, new.run)
         runtime.free_threads.append(new)
-        runtime.has_helpers = True
+        runtime.has_real_time_helpers = True
         with outside():
             real(new)
 

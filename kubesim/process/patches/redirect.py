@@ -1,4 +1,7 @@
-"""Replace functions for the threads of processes, and leave them as they are for all other threads."""
+"""Helpers that replace a function only for the threads of simulated processes (user code that runs on the simulation's clock).
+
+The replacement is installed globally, but checks the calling thread and calls the original function for all other threads.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -9,12 +12,13 @@ from typing import Any
 from kubesim.process.current import current
 
 Function = Callable[..., Any]
-Replacement = tuple[Any, str, Function]  # a module or class, an attribute, and a function of (thread, the real function, its arguments)
-_INHERITED = object()
+# (module or class, attribute name, replacement). The replacement is called as ``replacement(thread, original, *arguments)``.
+Replacement = tuple[Any, str, Function]
+_INHERITED = object()  # marks an attribute that was not in its owner's own ``__dict__``
 
 
 class SharedPatches:
-    """Enters ``install()`` for its first user, and leaves it after the last."""
+    """A reference-counted set of patches: the first user enters the context manager ``install()``, and the last exits it."""
 
     def __init__(self, install: Callable[[], AbstractContextManager[object]]) -> None:
         self._install = install
@@ -23,7 +27,7 @@ class SharedPatches:
 
     @contextmanager
     def use(self) -> Iterator[None]:
-        """Keep the patches in place."""
+        """Keep the patches installed during this block."""
         self._user_count += 1
         try:
             if self._user_count == 1:
@@ -41,15 +45,18 @@ class SharedPatches:
 
 @contextmanager
 def assigned(values: Iterable[tuple[Any, str, object]]) -> Iterator[None]:
-    """Set attributes until the end of the block. ``unittest.mock.patch`` would take most of the time of a spawn."""
-    former = []
+    """Set each (owner, attribute name, value) for the duration of the block.
+
+    ``unittest.mock.patch`` does the same, but is so slow that it would dominate the time to start a process.
+    """
+    originals = []
     try:
         for owner, name, value in values:
-            former.append((owner, name, vars(owner).get(name, _INHERITED)))
+            originals.append((owner, name, vars(owner).get(name, _INHERITED)))
             setattr(owner, name, value)
         yield
     finally:
-        for owner, name, value in reversed(former):
+        for owner, name, value in reversed(originals):
             if value is _INHERITED:
                 delattr(owner, name)
             else:
@@ -57,17 +64,17 @@ def assigned(values: Iterable[tuple[Any, str, object]]) -> Iterator[None]:
 
 
 def redirected(replacements: Iterable[Replacement], runtime_type: type = object) -> AbstractContextManager[None]:
-    """Install replacements for the processes whose runtime is a ``runtime_type``."""
-    return assigned((owner, name, _either(getattr(owner, name), function, runtime_type)) for owner, name, function in replacements)
+    """Return a context manager that installs replacements for the processes whose runtime is an instance of ``runtime_type``."""
+    return assigned((owner, name, _dispatcher(getattr(owner, name), function, runtime_type)) for owner, name, function in replacements)
 
 
-def _either(real: Function, replacement: Function, runtime_type: type) -> Function:
+def _dispatcher(real: Function, replacement: Function, runtime_type: type) -> Function:
     @wraps(real)
-    def either(*arguments: Any, **options: Any) -> Any:
+    def dispatch(*arguments: Any, **options: Any) -> Any:
         thread = current.thread
         if thread is None or not isinstance(thread.runtime, runtime_type):
             return real(*arguments, **options)
         return replacement(thread, real, *arguments, **options)
 
     # A class attribute such as `kill = os.kill` must not become a method.
-    return staticmethod(either) if isinstance(real, BuiltinFunctionType) else either
+    return staticmethod(dispatch) if isinstance(real, BuiltinFunctionType) else dispatch

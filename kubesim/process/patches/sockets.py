@@ -1,4 +1,9 @@
-"""Blocking sockets in a process. One that is connected to a simulated server waits in virtual time; any other keeps the turn."""
+"""Patches for blocking sockets in a simulated process (user code that runs on the simulation's clock).
+
+A socket that is connected to a simulated server on loopback waits in virtual time: the thread yields to the simulation until the socket is
+ready. Any other socket blocks as usual, without yielding. Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread`` and the
+original function, followed by the call's arguments.
+"""
 
 import select
 import socket
@@ -13,18 +18,18 @@ from kubesim.process.patches.redirect import Function, Replacement
 from kubesim.process.process_loop import LOOPBACK
 from kubesim.process.thread import ProcessThread
 
-_new_poll = select.poll
-_connections: dict[object, WeakSet[socket.socket]] = {}  # to simulated servers, by runtime
+_real_poll = select.poll
+_connections: dict[object, WeakSet[socket.socket]] = {}  # each runtime's sockets to simulated servers
 
 
 def _is_simulated(thread: ProcessThread, sock: socket.socket) -> bool:
     try:
-        return _is_served(thread, sock.getpeername())
+        return _is_simulated_address(thread, sock.getpeername())
     except OSError:
         return False
 
 
-def _is_served(thread: ProcessThread, address: Any) -> bool:
+def _is_simulated_address(thread: ProcessThread, address: Any) -> bool:
     return _is_loopback(address) and any(address[1] in server.ports for server in thread.runtime.servers)
 
 
@@ -32,7 +37,7 @@ def _is_loopback(address: Any) -> bool:
     return isinstance(address, tuple) and address[0] in (LOOPBACK, "localhost")
 
 
-def _has_simulated(thread: ProcessThread, files: Iterable[Any]) -> bool:
+def _any_simulated(thread: ProcessThread, files: Iterable[Any]) -> bool:
     for file in files:
         with suppress(OSError):  # not a socket
             sock = socket.socket(fileno=file if isinstance(file, int) else file.fileno())
@@ -53,7 +58,7 @@ def _wait_for_server(thread: ProcessThread, is_ready: Callable[[], object], seco
 
 
 def _wait_for_socket(thread: ProcessThread, sock: socket.socket, events: int) -> None:
-    poll = _new_poll()
+    poll = _real_poll()
     poll.register(sock, events)
     if not _wait_for_server(thread, partial(poll.poll, 0), sock.gettimeout()):
         raise TimeoutError("timed out")
@@ -66,9 +71,9 @@ def _connect(thread: ProcessThread, real: Function, sock: socket.socket, address
         if _is_loopback(address):
             runtime.on_connect(address[1])
     except BaseException:
-        sock.close()  # callers do that only after an OSError
+        sock.close()  # callers close the socket only after an OSError, so it would leak
         raise
-    if _is_served(thread, address):
+    if _is_simulated_address(thread, address):
         if runtime not in _connections:
             _connections[runtime] = WeakSet()
             runtime.leftovers.callback(_disconnect, runtime)
@@ -80,7 +85,7 @@ def _connect(thread: ProcessThread, real: Function, sock: socket.socket, address
 
 
 def _disconnect(runtime: object) -> None:
-    """The server must see the end of a process, although its client's connection pool may live on."""
+    """Shut down the connections of a process that has ended. Its connection pool may live on, and would keep them open."""
     for sock in _connections.pop(runtime):
         with suppress(OSError):
             sock.shutdown(socket.SHUT_RDWR)
@@ -110,7 +115,7 @@ def _send_all(thread: ProcessThread, real: Function, sock: socket.socket, data: 
         rest = rest[sock.send(rest, flags) :]
 
 
-def _send_parts(thread: ProcessThread, real: Function, *arguments: Any) -> Any:
+def _send_message(thread: ProcessThread, real: Function, *arguments: Any) -> Any:
     thread.check_alive()
     return real(*arguments)
 
@@ -119,14 +124,14 @@ def _select(thread: ProcessThread, real: Function, readers: Any, writers: Any, e
     if timeout is not None and timeout > 0 and not (readers or writers or errors):  # an idiom for sleeping
         time.sleep(timeout)
         return [], [], []
-    if timeout == 0 or not _has_simulated(thread, [*readers, *writers]):
+    if timeout == 0 or not _any_simulated(thread, [*readers, *writers]):
         return real(readers, writers, errors, timeout)
     _wait_for_server(thread, lambda: any(real(readers, writers, errors, 0)), timeout)
     return real(readers, writers, errors, 0)
 
 
 class _Poll:
-    """What ``select.poll()`` returns in a process. The official client's exec waits with it."""
+    """What ``select.poll()`` returns in a process. The official Kubernetes client uses ``poll`` for exec streams."""
 
     def __init__(self, thread: ProcessThread, real: Function) -> None:
         self._thread = thread
@@ -139,7 +144,7 @@ class _Poll:
         self._files.append(file)
 
     def poll(self, milliseconds: float | None = None) -> Any:
-        if milliseconds == 0 or not _has_simulated(self._thread, self._files):
+        if milliseconds == 0 or not _any_simulated(self._thread, self._files):
             return self._poll.poll(milliseconds)
         seconds = None if milliseconds is None or milliseconds < 0 else milliseconds / 1000
         _wait_for_server(self._thread, partial(self._poll.poll, 0), seconds)
@@ -153,7 +158,7 @@ REPLACEMENTS: list[Replacement] = [
     (socket.socket, "recv_into", _receive),
     (socket.socket, "send", _send),
     (socket.socket, "sendall", _send_all),
-    (socket.socket, "sendmsg", _send_parts),
+    (socket.socket, "sendmsg", _send_message),
     (select, "select", _select),
     (select, "poll", _Poll),
 ]

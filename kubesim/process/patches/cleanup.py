@@ -1,4 +1,9 @@
-"""What the operating system does for a real process: its exit ends nothing else, and its children, ports and registrations end with it."""
+"""Patches that make a simulated process end like a real one, although it is only a group of threads in this interpreter.
+
+Exiting or signalling itself ends only the simulated process. Its subprocesses, listening sockets, log handlers and Prometheus metrics are
+registered in ``runtime.cleanups``, and are removed when it ends. Each function in ``REPLACEMENTS`` receives the calling ``ProcessThread``
+and the original function, followed by the call's arguments.
+"""
 
 import logging
 import os
@@ -24,14 +29,14 @@ def _exit(thread: ProcessThread, real: Function, status: int) -> None:
     raise SystemExit(status)
 
 
-def _kill(thread: ProcessThread, real: Function, pid: int, number: int) -> None:
-    if pid == thread.runtime.pid and number:
-        raise SystemExit(signal.Signals(number).name)
-    real(pid, number)
+def _kill(thread: ProcessThread, real: Function, pid: int, signal_number: int) -> None:
+    if pid == thread.runtime.pid and signal_number:
+        raise SystemExit(signal.Signals(signal_number).name)
+    real(pid, signal_number)
 
 
 def _in_real_time(thread: ProcessThread, real: Function, *arguments: Any, **options: Any) -> Any:
-    """A subprocess runs on the real clock, and so do the timeouts of waiting for it."""
+    """Call the original function on the real clock. Subprocesses run in real time, so timeouts for them must be real too."""
     thread.begin_real_wait()
     with outside():
         return real(*arguments, **options)
@@ -45,10 +50,13 @@ def _start_process(thread: ProcessThread, real: Function, process: "subprocess.P
 
 
 def _register_metric(thread: ProcessThread, real: Function, registry: Any, collector: Any) -> None:
-    """A real process has registries of its own. So a metric displaces its namesake of the test or of another process, while it lives."""
+    """Register a Prometheus collector as if the process had its own registry.
+
+    A collector with the same metric name, from the test or from another process, is unregistered until this process ends.
+    """
     runtime = thread.runtime
-    namesakes = dict.fromkeys(registry._names_to_collectors.get(name) for name in registry._get_names(collector))
-    for other in filter(None, namesakes):
+    conflicting = dict.fromkeys(registry._names_to_collectors.get(name) for name in registry._get_names(collector))
+    for other in filter(None, conflicting):
         if _metric_owners.get(id(other)) is not runtime:
             registry.unregister(other)
             runtime.leftovers.callback(_register_again, registry, other, _metric_owners.get(id(other)))
@@ -70,17 +78,20 @@ def _register_again(registry: Any, collector: Any, owner: Any) -> None:
 
 
 def _add_log_handler(thread: ProcessThread, real: Function, logger: logging.Logger, hdlr: logging.Handler) -> None:
-    """Loggers outlive a process, so each start would add one more. A NullHandler is a library's, which is imported only once."""
+    """Add a log handler, and remove it when the process ends. Loggers are global, so each restart would otherwise add another.
+
+    A NullHandler is kept, because libraries add it at import time, which happens only once.
+    """
     if hdlr not in logger.handlers and not isinstance(hdlr, logging.NullHandler):
         thread.runtime.leftovers.callback(hdlr.close)
         thread.runtime.leftovers.callback(logger.removeHandler, hdlr)
     real(logger, hdlr)
 
 
-def _add_log_filter(thread: ProcessThread, real: Function, logger: logging.Logger, check: Any) -> None:
-    if check not in logger.filters:
-        thread.runtime.leftovers.callback(logger.removeFilter, check)
-    real(logger, check)
+def _add_log_filter(thread: ProcessThread, real: Function, logger: logging.Logger, log_filter: Any) -> None:
+    if log_filter not in logger.filters:
+        thread.runtime.leftovers.callback(logger.removeFilter, log_filter)
+    real(logger, log_filter)
 
 
 def _start_server(thread: ProcessThread, real: Function, server: socketserver.TCPServer) -> None:
@@ -100,7 +111,7 @@ REPLACEMENTS: list[Replacement] = [
     (os, "_exit", _exit),
     (os, "kill", _kill),
     (os, "system", _in_real_time),
-    (signal, "signal", lambda *_: signal.SIG_DFL),  # a program sets its handlers in its main thread, where that is allowed
+    (signal, "signal", lambda *_: signal.SIG_DFL),  # ignored: the original would raise outside the main thread
     (subprocess.Popen, "__init__", _start_process),
     (subprocess.Popen, "wait", _in_real_time),
     (subprocess.Popen, "communicate", _in_real_time),
