@@ -98,6 +98,27 @@ def test_kr8s_finds_the_cluster(is_async):
         assert cluster.spawn(coroutine if is_async else plain).join() == ["node-1", "node-2"]
 
 
+def test_no_virtual_time_passes_while_the_thread_of_kr8s_is_busy():
+    portal = pytest.importorskip("kr8s._async_utils").Portal()
+    is_busy = threading.Event()
+
+    async def block_the_loop():
+        is_busy.set()
+        time.sleep(0.3)
+
+    def function():
+        start = time.monotonic()
+        portal.call(asyncio.sleep, 0)
+        return time.monotonic() - start
+
+    with Cluster(nodes=2) as cluster:
+        blocker = threading.Thread(target=portal.call, args=[block_the_loop])
+        blocker.start()
+        is_busy.wait()
+        assert cluster.spawn(function).join() == 0
+        blocker.join()
+
+
 def test_faults_name_a_function():
     def writer():
         while True:

@@ -17,7 +17,6 @@ import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import islice
 from typing import Any
 
 from kubesim.process.clock import real_seconds
@@ -84,10 +83,11 @@ class ProcessLock:
 
 
 def _is_called_by_kr8s() -> bool:
+    """Whether this thread is inside kr8s's ``Portal.call``, and so waits for kr8s's thread, which runs in real time."""
     if KR8S_MODULE not in sys.modules:
         return False
-    callers = islice(traceback.walk_stack(sys._getframe()), 8)
-    return any(frame.f_globals.get("__name__") == KR8S_MODULE for frame, _ in callers)
+    callers = traceback.walk_stack(sys._getframe())
+    return any(frame.f_code.co_name == "call" and frame.f_globals.get("__name__") == KR8S_MODULE for frame, _ in callers)
 
 
 def _adopts_threads() -> bool:
