@@ -1,20 +1,24 @@
-"""Add the fields that Go serializes even when empty: those without ``omitempty``, and non-pointer structs and times.
+"""Add to an API object the fields that Go serializes even when they are empty, so that responses match kube-apiserver's.
 
-Stored objects omit these fields. Encoders call ``complete`` to add them (``""``, 0, false, null or ``{}``), so that responses match
-kube-apiserver's. The fields are those that the OpenAPI schema requires, plus ``BY_VALUE``, which comes from the Go types
-(k8s.io/api/*/types.go). Map keys are sorted, as in Go.
+Go always writes fields without ``omitempty``, and structs and times that are not pointers. kubesim stores objects without these fields, and
+encoders call ``complete`` to add them as ``""``, 0, false, null or ``{}``. It also sorts map keys, as Go does.
+
+The fields are those that the OpenAPI schema requires, plus those in the tables below, which come from k8s.io/api/*/types.go. A *definition*
+is a named type in that schema. One-letter type codes such as "s" (string) and "a" (list) are listed in ``schema.py``.
 """
 
 from functools import cache
 from typing import Any, NamedTuple
 
-from kubesim.api.pointers import omitted_zeros, text_pointers, written_pointers
+from kubesim.api.pointers import omitted_zeros, string_pointers, written_pointers
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
 _CORE = "io.k8s.api.core.v1."
+# Go's zero value as JSON, by type code.
 _ZEROS: dict[str, Any] = {"s": "", "y": None, "i": 0, "l": 0, "n": 0, "b": False, "t": None, "u": None, "q": "0", "x": 0}
-_SPEC_AND_STATUS = (
+# The next three tables list the types whose spec and status, spec, or metadata is always written.
+_WITH_SPEC_AND_STATUS = (
     "apps.v1.DaemonSet", "apps.v1.Deployment", "apps.v1.ReplicaSet", "apps.v1.StatefulSet", "authentication.v1.TokenRequest",
     "authorization.v1.SelfSubjectAccessReview", "authorization.v1.SelfSubjectRulesReview", "authorization.v1.SubjectAccessReview",
     "authorization.v1.LocalSubjectAccessReview", "authentication.v1.TokenReview",
@@ -24,20 +28,20 @@ _SPEC_AND_STATUS = (
     "flowcontrol.v1.FlowSchema", "flowcontrol.v1.PriorityLevelConfiguration", "networking.v1.Ingress", "networking.v1.ServiceCIDR",
     "policy.v1.PodDisruptionBudget", "resource.v1.ResourceClaim", "storage.v1.VolumeAttachment",
 )  # fmt: skip
-_SPEC = (
+_WITH_SPEC = (
     "coordination.v1.Lease", "core.v1.LimitRange", "networking.v1.IngressClass", "networking.v1.IPAddress", "networking.v1.NetworkPolicy",
     "admissionregistration.v1.MutatingAdmissionPolicy", "admissionregistration.v1.MutatingAdmissionPolicyBinding",
     "admissionregistration.v1.ValidatingAdmissionPolicyBinding", "batch.v1.JobTemplateSpec", "core.v1.PodTemplateSpec",
 )  # fmt: skip
-_REVIEWS = (
+_WITH_METADATA = (
     "authentication.v1.SelfSubjectReview", "authentication.v1.TokenRequest", "authentication.v1.TokenReview",
     "authorization.v1.LocalSubjectAccessReview", "authorization.v1.SelfSubjectAccessReview",
     "authorization.v1.SelfSubjectRulesReview", "authorization.v1.SubjectAccessReview", "batch.v1.JobTemplateSpec",
     "core.v1.PersistentVolumeClaim", "core.v1.PersistentVolumeClaimTemplate", "core.v1.PodTemplateSpec", "core.v1.Binding",
     "resource.v1.ResourceClaimTemplateSpec", "policy.v1.Eviction", "autoscaling.v1.Scale",
 )  # fmt: skip
-# Fields by value, by the short name of their type.
-BY_VALUE: dict[str, tuple[str, ...]] = {
+# Other fields that are always written, keyed by the definition's name without its package prefix.
+ALWAYS_WRITTEN: dict[str, tuple[str, ...]] = {
     "admissionregistration.v1.ValidatingAdmissionPolicy": ("spec", "status"),
     "apps.v1.DaemonSetCondition": ("lastTransitionTime",),
     "apps.v1.DaemonSetSpec": ("updateStrategy",),
@@ -112,17 +116,19 @@ BY_VALUE: dict[str, tuple[str, ...]] = {
 }
 
 
-class Step(NamedTuple):
-    """How to complete one field: the zero value to add if it is missing (``has_zero``), and the plan for its contents."""
+class FieldRule(NamedTuple):
+    """How to complete one field of a definition."""
 
     field: str
-    has_zero: bool
+    adds_zero: bool  # whether to add ``zero`` if the field is missing
     zero: Any
-    code: str  # "@", "a" or "m": where ``ref`` is; "k": a map of plain values; "y": bytes, left out when empty; "": nothing to do
-    ref: str
+    # What to do with a value that is present. "@", "a", "m": complete the struct, the list's items or the map's values as ``ref``.
+    # "k": only sort the map's keys. "y": drop the field if it is an empty byte string. "": nothing.
+    code: str
+    ref: str  # the name of the nested definition
 
 
-def _short(name: str) -> str:
+def _short_name(name: str) -> str:
     for prefix in ("io.k8s.api.", "io.k8s.apiextensions-apiserver.", "io.k8s.kube-aggregator."):
         if name.startswith(prefix):
             return name.removeprefix(prefix)
@@ -130,15 +136,15 @@ def _short(name: str) -> str:
 
 
 @cache
-def by_value(name: str) -> frozenset[str]:
-    """The fields of a definition that are non-pointer structs or times in Go."""
-    short = _short(name)
-    fields = set(BY_VALUE.get(short, ()))
-    if short in _SPEC_AND_STATUS:
+def always_written_fields(name: str) -> frozenset[str]:
+    """Return the fields of a definition that Go always writes, whether or not the schema requires them."""
+    short = _short_name(name)
+    fields = set(ALWAYS_WRITTEN.get(short, ()))
+    if short in _WITH_SPEC_AND_STATUS:
         fields |= {"spec", "status"}
-    if short in _SPEC:
+    if short in _WITH_SPEC:
         fields.add("spec")
-    if short in _REVIEWS:
+    if short in _WITH_METADATA:
         fields.add("metadata")
     return frozenset(fields)
 
@@ -146,65 +152,68 @@ def by_value(name: str) -> frozenset[str]:
 @cache
 def is_pointer(name: str, field: str) -> bool:
     """Whether a field of a definition is a pointer in Go, so that its zero value differs from its absence."""
-    known = definition(name)
-    if known is None or field not in known.fields or known.fields[field].code in "amy":
+    struct = definition(name)
+    if struct is None or field not in struct.fields or struct.fields[field].code in "amy":
         return False
-    if known.fields[field].code == "s":
-        return field in text_pointers(name)
-    if field in known.required or field in by_value(name):
+    if struct.fields[field].code == "s":
+        return field in string_pointers(name)
+    if field in struct.required or field in always_written_fields(name):
         return field in written_pointers(name)
     return field not in omitted_zeros(name)
 
 
-def _inner(at: Field) -> tuple[str, str]:
-    """Locate a field's nested definition: the field itself, its list items or its map values."""
-    if at.code == "@":
-        return "@", at.ref
-    if at.code in "am" and at.item is not None and at.item.code == "@":
-        return at.code, at.item.ref
+def _nested_definition(field_type: Field) -> tuple[str, str]:
+    """Return (type code, definition name) for a struct, a list of structs or a map of structs; otherwise two empty strings."""
+    if field_type.code == "@":
+        return "@", field_type.ref
+    if field_type.code in "am" and field_type.item is not None and field_type.item.code == "@":
+        return field_type.code, field_type.item.ref
     return "", ""
 
 
-def _needs_work(name: str, above: frozenset[str]) -> bool:
-    """Whether a definition has nested fields to complete. A recursive reference counts as no."""
-    known = definition(name)
-    if known is None or not known.fields or name in above:
+def _needs_completion(name: str, ancestors: frozenset[str]) -> bool:
+    """Whether ``complete`` can change a value of this definition. A recursive reference to one of its ``ancestors`` does not count."""
+    struct = definition(name)
+    if struct is None or not struct.fields or name in ancestors:
         return False
-    if (set(known.required) | by_value(name)) & set(known.fields) or any(at.code in "ym" for at in known.fields.values()):
+    if (set(struct.required) | always_written_fields(name)) & set(struct.fields):
         return True
-    return any(_needs_work(_inner(at)[1], above | {name}) for at in known.fields.values() if _inner(at)[1])
+    if any(field_type.code in "ym" for field_type in struct.fields.values()):  # empty bytes are dropped, and maps are sorted
+        return True
+    nested = map(_nested_definition, struct.fields.values())
+    return any(_needs_completion(ref, ancestors | {name}) for _, ref in nested if ref)
 
 
 @cache
-def plan(name: str) -> tuple[Step, ...]:
-    """The completion steps for a definition; empty if it needs none."""
-    known = definition(name)
-    if known is None or known.is_custom:  # a custom resource has no Go type
+def _field_rules(name: str) -> tuple[FieldRule, ...]:
+    """Return a rule for each field of a definition that ``complete`` may have to change."""
+    struct = definition(name)
+    if struct is None or struct.is_custom:  # a custom resource has no Go type
         return ()
-    steps = []
-    wanted = set(known.required) | by_value(name)
-    for field_name, at in known.fields.items():
-        code, ref = _inner(at)
-        if ref and not _needs_work(ref, frozenset()):
+    rules = []
+    always_written = set(struct.required) | always_written_fields(name)
+    for field_name, field_type in struct.fields.items():
+        code, ref = _nested_definition(field_type)
+        if ref and not _needs_completion(ref, frozenset()):
             code = ""
-        if at.code == "m" and not code:
+        if field_type.code == "m" and not code:
             code = "k"
-        has_zero = field_name in wanted
-        if at.code == "y" and not has_zero:
+        adds_zero = field_name in always_written
+        if field_type.code == "y" and not adds_zero:
             code = "y"
-        if has_zero or code:
-            zero = _zero(at) if has_zero and field_name not in written_pointers(name) else None
-            steps.append(Step(field_name, has_zero, zero, code, ref))
-    return tuple(steps)
+        if adds_zero or code:
+            zero = _zero_value(field_type) if adds_zero and field_name not in written_pointers(name) else None
+            rules.append(FieldRule(field_name, adds_zero, zero, code, ref))
+    return tuple(rules)
 
 
-def _zero(at: Field) -> Any:
-    if at.code != "@":
-        return _ZEROS.get(at.code)
-    known = definition(at.ref)
-    if known is None or not known.fields:
-        return _ZEROS.get(known.code) if known is not None else None
-    return complete({}, at.ref)
+def _zero_value(field_type: Field) -> Any:
+    if field_type.code != "@":
+        return _ZEROS.get(field_type.code)
+    struct = definition(field_type.ref)
+    if struct is None or not struct.fields:
+        return _ZEROS.get(struct.code) if struct is not None else None
+    return complete({}, field_type.ref)
 
 
 def complete(obj: Object, name: str) -> Object:
@@ -214,10 +223,10 @@ def complete(obj: Object, name: str) -> Object:
     {'name': 'c', 'image': 'i', 'resources': {}}
     """
     copy: Object | None = None
-    for field, has_zero, zero, code, ref in plan(name):
+    for field, adds_zero, zero, code, ref in _field_rules(name):
         item = obj.get(field)
         if item is None:
-            if has_zero and (zero is not None or field not in obj):
+            if adds_zero and (zero is not None or field not in obj):
                 copy = dict(obj) if copy is None else copy
                 copy[field] = zero
             continue
@@ -226,14 +235,15 @@ def complete(obj: Object, name: str) -> Object:
             del copy[field]
         if code in ("", "y"):
             continue
-        new = _inside(item, code, ref)
+        new = _complete_nested(item, code, ref)
         if new is not item:
             copy = dict(obj) if copy is None else copy
             copy[field] = new
     return obj if copy is None else copy
 
 
-def _inside(item: Any, code: str, ref: str) -> Any:
+def _complete_nested(item: Any, code: str, ref: str) -> Any:
+    """Complete the value of one field as ``FieldRule.code`` prescribes. Return the same object if nothing changes."""
     if code == "@":
         return complete(item, ref) if isinstance(item, dict) else item
     if code == "a":

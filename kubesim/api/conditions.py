@@ -23,7 +23,7 @@ def get_condition(obj: dict[str, Any], type_: str) -> Condition | None:
 
 
 def status_of(obj: dict[str, Any], type_: str) -> str:
-    """ "True", "False" or "Unknown"; "Unknown" also when the condition is not there."""
+    """Return "True", "False" or "Unknown". A missing condition is "Unknown"."""
     condition = get_condition(obj, type_)
     return condition["status"] if condition else UNKNOWN
 
@@ -35,23 +35,22 @@ def is_true(obj: dict[str, Any], type_: str) -> bool:
 
 
 def set_condition(conditions: Sequence[Condition] | None, condition: Condition, now: str) -> Sequence[Condition]:
-    """A new list with ``condition`` put in place of the one of its type, or at the end; the same list when nothing changes.
+    """Return a new list in which ``condition`` replaces the condition of its type, or is appended. Return the same list if nothing changes.
 
-    ``now`` becomes lastTransitionTime when the status differs from before; otherwise the old time is kept. A time
-    inside ``condition`` is used in place of ``now``.
+    If the status changes, ``lastTransitionTime`` is taken from ``condition``, or else is ``now``. Otherwise the old time is kept.
     """
     current = conditions or []
     for index, old in enumerate(current):
         if old["type"] == condition["type"]:
-            moved = old["status"] != condition["status"]
-            time = condition.get("lastTransitionTime", now) if moved else old.get("lastTransitionTime", now)
+            status_changed = old["status"] != condition["status"]
+            time = condition.get("lastTransitionTime", now) if status_changed else old.get("lastTransitionTime", now)
             new = {**condition, "lastTransitionTime": time}
             return current if new == old else [*current[:index], new, *current[index + 1 :]]
     return [*current, {**condition, "lastTransitionTime": condition.get("lastTransitionTime", now)}]
 
 
 def types_of(conditions: Iterable[Condition] | None) -> list[str]:
-    """The types in their order."""
+    """Return the ``type`` of each condition, in order."""
     return [condition["type"] for condition in conditions or ()]
 
 

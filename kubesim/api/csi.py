@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kubesim.types import Object
 
 ATTACHMENTS = "volumeattachments.storage.k8s.io"
-# in-tree source -> driver, the field with the volume's name
+# in-tree volume source -> (CSI driver, the source's field that identifies the volume)
 MIGRATED = {
     "awsElasticBlockStore": ("ebs.csi.aws.com", "volumeID"),
     "azureDisk": ("disk.csi.azure.com", "diskName"),
@@ -23,14 +23,14 @@ MIGRATED = {
 
 
 class CsiVolume(NamedTuple):
-    """A volume as its driver knows it."""
+    """A volume's CSI driver, and the driver's ID for the volume."""
 
     driver: str
     handle: str
 
 
 def csi_volume(spec: Object) -> CsiVolume | None:
-    """The CSI volume of a PersistentVolume's spec or of a Pod's volume; None for one that no driver attaches."""
+    """Return the CSI volume of a PersistentVolume's spec or of a Pod's volume, or None if no CSI driver attaches it."""
     source = spec.get("csi")
     if source is not None and source.get("volumeHandle"):
         return CsiVolume(source["driver"], source["volumeHandle"])

@@ -17,10 +17,10 @@ EXPECTED = 'expected an amount such as "100Mi", "50Mi+1Mi/s" or "0s=50Mi,1m=200M
 
 
 class Curve(NamedTuple):
-    """``points`` are (ns since the start, amount), their times growing from 0; ``slope`` is the amount per second after the last point."""
+    """A piecewise linear function of the time since the container's start."""
 
-    points: tuple[tuple[int, int], ...]
-    slope: int = 0
+    points: tuple[tuple[int, int], ...]  # (offset in ns, amount); the offsets ascend from 0
+    slope: int = 0  # growth per second after the last point
 
     def at(self, offset_ns: int) -> int:
         """The amount ``offset_ns`` after the start. O(points)."""
@@ -76,7 +76,9 @@ def parse_curve(text: str, resource: str = "memory") -> Curve:
         time, equals, amount = part.strip().rpartition("=")
         base, plus, growth = amount.partition("+")
         time_ns = read_duration(time) if equals else 0
-        if (points and time_ns <= points[-1][0]) or (not points and time_ns) or (not equals and len(parts) > 1):
+        is_out_of_order = time_ns <= points[-1][0] if points else time_ns != 0
+        lacks_time = not equals and len(parts) > 1
+        if is_out_of_order or lacks_time:
             raise ValueError(f"{part.strip()!r}: {EXPECTED}, the first point at 0s and each later than the last")
         if plus and (index < len(parts) - 1 or not growth.endswith("/s")):
             raise ValueError(f"{part.strip()!r}: {EXPECTED}, growth only at the end")

@@ -1,4 +1,4 @@
-"""Name the parts of Dynamic Resource Allocation that are stored but have no effect in a simulation."""
+"""Warnings about features of Dynamic Resource Allocation (DRA) that kubesim accepts in manifests but does not simulate."""
 
 from collections.abc import Callable, Iterator
 
@@ -6,8 +6,9 @@ from kubesim.types import Object
 
 SLICES, CLASSES = "resourceslices.resource.k8s.io", "deviceclasses.resource.k8s.io"
 IMPLICIT_PREFIX = "deviceclass.resource.kubernetes.io/"
-NOT_EXTENDED = "extended resources are not served from devices; a Pod that asks for {} needs a node that has it, or a claim"
-LISTS = frozenset(("bools", "ints", "strings", "versions"))
+EXTENDED_RESOURCE_WARNING = "extended resources are not served from devices; a Pod that asks for {} needs a node that has it, or a claim"
+LIST_ATTRIBUTE_TYPES = frozenset(("bools", "ints", "strings", "versions"))
+# warning -> a test of whether it applies to a device of a ResourceSlice
 DEVICE_LIMITS: dict[str, Callable[[Object], object]] = {
     "a NoExecute taint of a device keeps new claims away, but evicts no Pod": lambda device: any(
         taint.get("effect") == "NoExecute" for taint in device.get("taints") or ()
@@ -17,16 +18,16 @@ DEVICE_LIMITS: dict[str, Callable[[Object], object]] = {
         "nodeAllocatableResourceMappings"
     ),
     "constraints compare a device attribute that is a list as one value": lambda device: any(
-        not LISTS.isdisjoint(value) for value in (device.get("attributes") or {}).values()
+        not LIST_ATTRIBUTE_TYPES.isdisjoint(value) for value in (device.get("attributes") or {}).values()
     ),
 }
 
 
 def unmodelled(resource: str, obj: Object) -> Iterator[str]:
-    """Yield a sentence for each such part of a ResourceSlice, DeviceClass or PodGroup."""
+    """Yield a warning for each feature that a ResourceSlice, DeviceClass or PodGroup uses and that is not simulated."""
     spec = obj.get("spec") or {}
     if resource == CLASSES and (name := spec.get("extendedResourceName")):
-        yield NOT_EXTENDED.format(name)
+        yield EXTENDED_RESOURCE_WARNING.format(name)
     elif resource == "podgroups.scheduling.k8s.io" and spec.get("resourceClaims"):
         yield "resourceClaims of a PodGroup have no effect; each Pod gets a claim of its own from a template"
     elif resource == SLICES:
@@ -34,10 +35,10 @@ def unmodelled(resource: str, obj: Object) -> Iterator[str]:
 
 
 def unmodelled_in_pod(spec: Object) -> Iterator[str]:
-    """Yield a sentence for each such part of a Pod that has yet to be created."""
+    """Yield a warning for each DRA feature that the spec of a new Pod uses and that is not simulated."""
     if spec.get("resourceClaims") and spec.get("nodeName"):
         yield "nodeName bypasses the scheduler, so no device is allocated or reserved; the Pod runs here, but a real kubelet would wait"
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
         for name in (container.get("resources") or {}).get("limits") or ():
             if name.startswith(IMPLICIT_PREFIX):
-                yield NOT_EXTENDED.format(name)
+                yield EXTENDED_RESOURCE_WARNING.format(name)

@@ -1,4 +1,4 @@
-"""Parse YAML or JSON into documents: plain values with their line numbers.
+"""Parse YAML or JSON text into ``Document`` objects, which pair a decoded value with line numbers for error messages.
 
 Input that starts with ``{`` is tried as a stream of JSON values first. Everything else is YAML (``yaml_documents.py``).
 """
@@ -16,7 +16,7 @@ _PATH_TOKEN = re.compile(r"\[([^\]]*)\]|([^.\[\]]+)")
 
 
 class TextError(PicklableError, ValueError):
-    """The text is not YAML or JSON; ``line`` and ``column`` count from 1 (0: unknown). ``go_message`` is what go-yaml says."""
+    """The text is neither YAML nor JSON. ``line`` and ``column`` count from 1, or are 0 if unknown. ``go_message`` is go-yaml's error."""
 
     def __init__(self, message: str, document: int = 0, line: int = 0, column: int = 0, go_message: str = "") -> None:
         super().__init__(message)
@@ -54,7 +54,7 @@ class Document:
 
 
 def read_documents(text: str) -> Iterator[Document]:
-    """Yield the documents of ``text``, empty ones too; raise TextError where it is neither YAML nor JSON."""
+    """Yield the documents of ``text``, including empty ones. Raise TextError if it is neither YAML nor JSON."""
     if len(text) > BYTES_MAX:
         raise TextError(f"the text has {len(text)} characters; expected at most {BYTES_MAX}")
     text = text.removeprefix("\ufeff")
@@ -102,12 +102,12 @@ def value_at(value: Any, path: str) -> Any:
 def _read_json(text: str) -> Iterator[Document]:
     decoder, position, number = json.JSONDecoder(), 0, 0
     while True:
-        rest = _skip_space(text, position)
-        if rest >= len(text):
+        start = _skip_space(text, position)
+        if start >= len(text):
             return
         number += 1
         try:
-            value, position = decoder.raw_decode(text, rest)
+            value, position = decoder.raw_decode(text, start)
         except json.JSONDecodeError as error:
             raise TextError(f"not JSON: {error.msg}", number, error.lineno, error.colno) from None
         except ValueError:

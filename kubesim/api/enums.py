@@ -23,7 +23,8 @@ _SECURITY, _FAILURE = "Localhost RuntimeDefault Unconfined", "Fail Ignore"
 _METRICS = "ContainerResource External Object Pods Resource"
 _RETENTION = "Delete Retain"
 
-_WORDS = {
+# "definition.field" -> the allowed values, separated by spaces
+_ENUMS = {
     **{f"{_CORE}{kind}.imagePullPolicy": _PULL for kind in ("Container", "EphemeralContainer")},
     **{f"{_CORE}{kind}.terminationMessagePolicy": _TERMINATION for kind in ("Container", "EphemeralContainer")},
     **{f"{_CORE}{kind}.protocol": _PROTOCOLS for kind in ("ContainerPort", "ServicePort", "EndpointPort", "PortStatus")},
@@ -89,9 +90,9 @@ _WORDS = {
     "io.k8s.api.scheduling.v1.PriorityClass.preemptionPolicy": _PREEMPTION,
 }  # fmt: skip
 _HOST_PATHS = ("", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket")
-_VALUES = {field: tuple(words.split(" ")) for field, words in _WORDS.items()} | {f"{_CORE}HostPathVolumeSource.type": _HOST_PATHS}
+_VALUES = {field: tuple(words.split(" ")) for field, words in _ENUMS.items()} | {f"{_CORE}HostPathVolumeSource.type": _HOST_PATHS}
 
 
 def values_of(definition: str, field: str) -> tuple[str, ...]:
-    """The values of a field of a definition, sorted; none when it is not enumerated."""
+    """Return the sorted values of an enum field of an OpenAPI definition, or an empty tuple if the field is not an enum."""
     return _VALUES.get(f"{definition}.{field}", ())

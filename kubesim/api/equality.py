@@ -1,7 +1,8 @@
-"""Equality of objects as Go sees it, where an absent field and its zero value are the same.
+"""Equality of API objects as Go defines it, where an absent field equals its zero value.
 
-Objects are stored as they were sent, but served with the zero values that Go always writes (``always.complete``). When a client sends
-such an object back, ``unchanged_from`` restores the stored spelling, so that plain ``==`` finds only the real edits.
+Objects are stored as they were sent, but served with the zero values that Go always writes (``always.complete``). When a client sends such
+an object back, ``unchanged_from`` restores the stored representation, so that ``==`` finds only the real edits. Type codes such as "t"
+(time), "y" (bytes) and "@" (struct) are listed in ``schema.py``.
 
 Upstream: apimachinery/pkg/api/equality (Semantic.DeepEqual).
 """
@@ -16,7 +17,7 @@ POD_SPEC = "io.k8s.api.core.v1.PodSpec"
 
 
 def equal(one: Object, other: Object, name: str) -> bool:
-    """Whether two values of a definition mean the same.
+    """Whether two values of the OpenAPI definition ``name`` are semantically equal.
 
     >>> equal({"resource": "limits.cpu"}, {"resource": "limits.cpu", "divisor": "0"}, "io.k8s.api.core.v1.ResourceFieldSelector")
     True
@@ -30,32 +31,35 @@ def unchanged_from(new: Object, old: Object, name: str) -> Object:
     return restored
 
 
-def _restore(new: Any, old: Any, at: Field) -> Any:
+def _restore(new: Any, old: Any, field_type: Field) -> Any:
     if new is old or new == old:
         return new
-    if at.code in "tu" and isinstance(new, str) and isinstance(old, str):
-        return old if canonical_time(new, at.code) == canonical_time(old, at.code) else new
-    if at.item is not None and isinstance(new, list) and isinstance(old, list):
-        return [_restore(item, former, at.item) for item, former in zip(new, old)] + new[len(old) :]
+    if field_type.code in "tu" and isinstance(new, str) and isinstance(old, str):
+        return old if canonical_time(new, field_type.code) == canonical_time(old, field_type.code) else new
+    if field_type.item is not None and isinstance(new, list) and isinstance(old, list):
+        return [_restore(item, old_value, field_type.item) for item, old_value in zip(new, old)] + new[len(old) :]
     if not isinstance(new, dict) or not isinstance(old, dict):
         return new
-    if at.item is not None:
-        return {key: _restore(item, old.get(key), at.item) for key, item in new.items()}
-    known = definition(at.ref) if at.code == "@" else None
-    return _restore_struct(new, old, known) if known is not None and known.fields else new
+    if field_type.item is not None:
+        return {key: _restore(item, old.get(key), field_type.item) for key, item in new.items()}
+    struct = definition(field_type.ref) if field_type.code == "@" else None
+    return _restore_struct(new, old, struct) if struct is not None and struct.fields else new
 
 
-def _restore_struct(new: Object, old: Object, known: Definition) -> Object:
+def _restore_struct(new: Object, old: Object, struct: Definition) -> Object:
     restored = dict(new)
     for name in new | old:
-        at, value, former = known.fields.get(name), new.get(name), old.get(name)
-        if at is None or (known.is_custom and name != "metadata") or name == "managedFields":  # where [] and null have a meaning
+        field_type = struct.fields.get(name)
+        value, old_value = new.get(name), old.get(name)
+        # In custom resources and in managedFields, [] and null differ from an absent field.
+        if field_type is None or (struct.is_custom and name != "metadata") or name == "managedFields":
             continue
-        if value is not None and former is not None:
-            restored[name] = value if value is former else _restore(value, former, at)
-        elif _is_zero(former if value is None else value, known, name) or (at.code == "y" and former == ""):  # served as absent
+        if value is not None and old_value is not None:
+            restored[name] = value if value is old_value else _restore(value, old_value, field_type)
+        elif _is_zero(old_value if value is None else value, struct, name) or (field_type.code == "y" and old_value == ""):
+            # Only one side has the field, and its value is zero. (Stored empty bytes are served as an absent field.)
             if name in old:
-                restored[name] = former
+                restored[name] = old_value
             else:
                 del restored[name]
     return restored
@@ -63,14 +67,18 @@ def _restore_struct(new: Object, old: Object, known: Definition) -> Object:
 
 def _is_zero(value: Any, owner: Definition, name: str) -> bool:
     """Whether a field with this value is the same as an absent one."""
-    at = owner.fields.get(name)
-    if value is None or at is None:
+    field_type = owner.fields.get(name)
+    if value is None or field_type is None:
         return value is None
-    if at.code in "tu":
-        return canonical_time(value, at.code) is None
-    if is_pointer(owner.name, name) or at.code == "y":  # empty bytes in place of nil are a change
+    if field_type.code in "tu":
+        return canonical_time(value, field_type.code) is None
+    if is_pointer(owner.name, name) or field_type.code == "y":  # empty bytes in place of nil are a change
         return False
-    inner = definition(at.ref) if at.code == "@" else None
+    inner = definition(field_type.ref) if field_type.code == "@" else None
     if inner is not None and inner.fields and isinstance(value, dict):
         return all(_is_zero(item, inner, key) for key, item in value.items())
-    return bool(value == {"q": "0", "x": 0}[at.code]) if at.code in "qx" else not value
+    if field_type.code == "q":  # a quantity
+        return bool(value == "0")
+    if field_type.code == "x":  # an int-or-string
+        return bool(value == 0)
+    return not value

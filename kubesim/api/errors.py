@@ -21,7 +21,7 @@ TYPE_INVALID = "FieldValueTypeInvalid"
 
 
 class FieldError(NamedTuple):
-    """One cause of an Invalid status: upstream's field.Error, its ``message`` already rendered as upstream renders it."""
+    """One cause of an Invalid status (upstream's field.Error). ``message`` is already formatted for the client."""
 
     field: str
     reason: FieldErrorReason
@@ -48,7 +48,7 @@ class ApiError(PicklableError):
 
     @property
     def status(self) -> dict[str, Any]:
-        """The Status object, upstream's field order."""
+        """The Status object that an HTTP client would receive, with its fields in upstream's order."""
         status: dict[str, Any] = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": self.message}
         if self.reason:
             status["reason"] = self.reason
@@ -73,59 +73,59 @@ def _details(resource: str, name: str) -> dict[str, Any]:
 
 
 def not_found(resource: str, name: str) -> ApiError:
-    """404 of an object; ``resource`` is ``plural`` or ``plural.group``."""
+    """Return a 404 for a missing object. ``resource`` is ``plural`` or ``plural.group``."""
     return ApiError(404, "NotFound", f'{resource} "{name}" not found', _details(resource, name))
 
 
 def already_exists(resource: str, name: str) -> ApiError:
-    """409 of a create."""
+    """Return a 409 for creating an object whose name is taken."""
     return ApiError(409, "AlreadyExists", f'{resource} "{name}" already exists', _details(resource, name))
 
 
 def conflict(resource: str, name: str, why: str) -> ApiError:
-    """409 of a stale write or a failed precondition."""
+    """Return a 409 for a stale write or a failed precondition."""
     message = f'Operation cannot be fulfilled on {resource} "{name}": {why}'
     return ApiError(409, "Conflict", message, _details(resource, name))
 
 
 def forbidden(resource: str, name: str, why: str) -> ApiError:
-    """403 with upstream's message."""
+    """Return a 403. ``name`` is empty if the request names no object."""
     head = f'{resource} "{name}" is forbidden' if name else f"{resource} is forbidden"
     return ApiError(403, "Forbidden", f"{head}: {why}", _details(resource, name))
 
 
 def bad_request(message: str) -> ApiError:
-    """400."""
+    """Return a 400 BadRequest."""
     return ApiError(400, "BadRequest", message)
 
 
 def gone(message: str) -> ApiError:
-    """410 Expired: the requested resourceVersion was compacted."""
+    """Return a 410 Expired, for a resourceVersion that was compacted."""
     return ApiError(410, "Expired", message)
 
 
 def too_large(message: str) -> ApiError:
-    """413."""
+    """Return a 413 RequestEntityTooLarge."""
     return ApiError(413, "RequestEntityTooLarge", f"Request entity too large: {message}")
 
 
 def unprocessable() -> ApiError:
-    """422 of a JSON patch that does not apply; upstream does not say why."""
+    """Return a 422 for a patch that cannot be applied. Like upstream's, the message does not give the cause."""
     return ApiError(422, "Invalid", "the server rejected our request due to an error in our request", {})
 
 
 def internal(message: str) -> ApiError:
-    """500 without a reason: upstream lets some errors of a strategic merge through as they are."""
+    """Return a 500 with an empty ``reason``, as upstream does for some errors of a strategic merge patch."""
     return ApiError(500, "", message)
 
 
 def method_not_supported(resource: str, verb: str) -> ApiError:
-    """405."""
+    """Return a 405 for a verb that the resource does not support."""
     return ApiError(405, "MethodNotAllowed", f'{verb} is not supported on resources of kind "{resource}"', _details(resource, ""))
 
 
 def invalid(kind: str, name: str, errors: Sequence[FieldError], group: str = "") -> ApiError:
-    """422 with one cause per field error. The message joins the distinct errors as upstream's aggregate does: ``[a, b]``."""
+    """Return a 422 with one cause per field error. The message joins the distinct errors as upstream does: ``[a, b]``."""
     texts = list(dict.fromkeys(f"{error.field}: {error.message}" for error in errors))
     joined = texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
     label = f"{kind}.{group}" if group else kind

@@ -1,6 +1,6 @@
 """Validation errors with upstream's messages (apimachinery/pkg/util/validation/field/errors.go).
 
-Each function takes the path of the field and gives a ``FieldError`` whose ``message`` is ready for a client. Values are shown as
+Each function takes the path of the field and returns a ``FieldError`` whose ``message`` is ready for a client. Values are shown as
 upstream shows them: strings quoted, numbers and booleans bare, everything else as JSON.
 """
 
@@ -22,10 +22,10 @@ def quote(text: str) -> str:
     """Quote a string like Go's strconv.Quote, escaping unprintable characters with two, four or eight hex digits."""
     if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
-    return f'"{"".join(_ESCAPES.get(letter) or _quoted_letter(letter) for letter in text)}"'
+    return f'"{"".join(_ESCAPES.get(letter) or _escape_character(letter) for letter in text)}"'
 
 
-def _quoted_letter(letter: str) -> str:
+def _escape_character(letter: str) -> str:
     if letter.isprintable():
         return letter
     code = ord(letter)
@@ -36,7 +36,7 @@ def _quoted_letter(letter: str) -> str:
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
-OMITTED: Any = object()  # a value that an error does not show
+OMITTED: Any = object()  # pass as the value to leave it out of the message
 
 
 def show(value: Any) -> str:
@@ -50,25 +50,26 @@ def show(value: Any) -> str:
     return orjson.dumps(value).decode()
 
 
-def _with(head: str, detail: str) -> str:
+def _with_detail(head: str, detail: str) -> str:
     return f"{head}: {detail}" if detail else head
 
 
 def required(path: str, detail: str = "") -> FieldError:
     """A required field is missing."""
-    return FieldError(path, errors.REQUIRED, _with("Required value", detail))
+    return FieldError(path, errors.REQUIRED, _with_detail("Required value", detail))
 
 
 def invalid(path: str, value: Any, detail: str) -> FieldError:
     """A value of the right type that is not allowed."""
     head = "Invalid value" if value is OMITTED else f"Invalid value: {show(value)}"
-    return FieldError(path, errors.INVALID, _with(head, detail))
+    return FieldError(path, errors.INVALID, _with_detail(head, detail))
 
 
 def not_supported(path: str, value: Any, supported: Iterable[str]) -> FieldError:
-    """A value outside an enumeration, which is listed in the order given."""
+    """A value that is not one of ``supported``. The message lists those in the order given."""
     names = ", ".join(quote(name) for name in supported)
-    return FieldError(path, errors.NOT_SUPPORTED, _with(f"Unsupported value: {show(value)}", f"supported values: {names}" if names else ""))
+    detail = f"supported values: {names}" if names else ""
+    return FieldError(path, errors.NOT_SUPPORTED, _with_detail(f"Unsupported value: {show(value)}", detail))
 
 
 def duplicate(path: str, value: Any) -> FieldError:

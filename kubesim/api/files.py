@@ -1,7 +1,7 @@
-"""The loader for all file options: decodes and parses a file, with errors that name the file and line.
+"""Read the files that users pass to kubesim: decompress, decode and parse them, with errors that name the file and line.
 
 A file may be compressed with gzip, bzip2, xz or zstd, and saved as UTF-8, UTF-16 or UTF-32, with or without a byte order mark, or as
-Windows-1252. ``-`` is standard input.
+Windows-1252. The path ``-`` means standard input.
 """
 
 import io
@@ -17,8 +17,8 @@ from kubesim.api.problems import ManifestError, Problem, refusal
 
 STDIN = "-"
 INLINE = "<text>"
-_NOT_UTF8 = re.compile("[\udc80-\udcff]+")  # what the error handler surrogateescape leaves
-# The usual causes of a syntax error, as they look in its line or the ones before.
+_NOT_UTF8 = re.compile("[\udc80-\udcff]+")  # invalid bytes, as decoding with errors="surrogateescape" represents them
+# Common causes of a syntax error, as (regex, advice). The regex is searched in the line of the error and the two lines before it.
 _HINTS = (
     (r"\{\{.{0,80}\.(?:Values|Release|Chart)\b|\{\{-", "This looks like a Helm template: pass the chart's folder instead"),
     (r"^```", "Remove the Markdown fence"),
@@ -39,10 +39,10 @@ def read_text(path: str | Path) -> str:
     try:
         if path != STDIN:
             with Path(path).expanduser().open("rb") as file:
-                return decode(_content(file, source), source)
+                return decode(_decompress(file, source), source)
         if not hasattr(sys.stdin, "buffer"):  # replaced by a text stream
             return sys.stdin.read()
-        return decode(_content(sys.stdin.buffer, source), source)
+        return decode(_decompress(sys.stdin.buffer, source), source)
     except OSError as error:
         raise refusal(source, f"cannot be read: {error.strerror}") from None
 
@@ -50,7 +50,7 @@ def read_text(path: str | Path) -> str:
 def decode(raw: bytes, source: str) -> str:
     """Return the text in the bytes of a file, with LF line ends and no byte order marks. Raises ManifestError."""
     if raw.startswith(compression.MAGIC):
-        raw = _content(io.BytesIO(raw), source)
+        raw = _decompress(io.BytesIO(raw), source)
     encoding = json.detect_encoding(raw)
     try:
         text = raw.decode(encoding)
@@ -59,14 +59,15 @@ def decode(raw: bytes, source: str) -> str:
             raise refusal(source, f"byte {error.start} is not valid {error.encoding.upper()}; expected a text file") from None
         text = _NOT_UTF8.sub(_as_windows_1252, raw.decode("utf-8-sig", "surrogateescape"))
     text = text.replace("\r\n", "\n").replace("\r", "\n")
-    return text.replace("\n\ufeff", "\n").lstrip("\ufeff").removesuffix("\x1a")  # what `cat` and `copy` leave in joined files
+    # Joining files with `cat` leaves byte order marks at line starts, and Windows' `copy` appends a Ctrl-Z.
+    return text.replace("\n\ufeff", "\n").lstrip("\ufeff").removesuffix("\x1a")
 
 
 def _as_windows_1252(match: re.Match[str]) -> str:
     return match[0].encode(errors="surrogateescape").decode("cp1252", "replace")
 
 
-def _content(file: IO[bytes], source: str) -> bytes:
+def _decompress(file: IO[bytes], source: str) -> bytes:
     content = io.BytesIO()
     try:
         for chunk in compression.chunks(file):
@@ -102,7 +103,7 @@ def load_document(path: str | Path) -> Document:
 
 
 def strict(document: Document, source: str) -> Document:
-    """Return a document in which no key appears twice. Raises ManifestError for any other."""
+    """Return ``document`` unchanged. Raise ManifestError if one of its mappings has a duplicate key."""
     if document.duplicates:
         message = '"{}" appears twice in one mapping; remove one, or add the "---" or "-" that is missing'
         raise ManifestError([Problem(source, message.format(key), document.number, line=line) for line, key in document.duplicates])

@@ -1,7 +1,8 @@
-"""Order an object's keys as Go serializes them: struct fields in declaration order, maps by key.
+"""Order an object's keys as Go serializes them: struct fields in declaration order, and maps by key.
 
-This matters only for error messages that print objects. The order comes from the protobuf table. An embedded struct is one field there and
-is inlined here.
+This matters only for error messages that print objects. The order comes from the protobuf message definitions. An embedded Go struct is a
+single field in protobuf, so its fields are inlined here, as in JSON. Type codes ("a" list, "m" map, "@" struct, "*" any) are from
+``schema.py``.
 """
 
 from functools import cache
@@ -13,30 +14,30 @@ from kubesim.api.schema import Field, definition
 
 @cache
 def order_of(name: str) -> tuple[str, ...]:
-    """The fields of a definition in the order of their declaration; empty when the table does not know it."""
-    known = definition(name)
+    """Return the fields of an OpenAPI definition in declaration order, or an empty tuple if it has no protobuf message."""
+    struct = definition(name)
     found: list[str] = []
-    for field, inner in declared_fields(message_name(name)):
-        if known is not None and field not in known.fields and inner:
-            found += [each for each, _ in declared_fields(inner)]
+    for field, nested_message in declared_fields(message_name(name)):
+        if struct is not None and field not in struct.fields and nested_message:
+            found += [each for each, _ in declared_fields(nested_message)]
         else:
             found.append(field)
     return tuple(found)
 
 
-def in_go_order(value: Any, at: Field) -> Any:
-    """The value with the members of its maps in Go's order. O(fields)."""
+def in_go_order(value: Any, field_type: Field) -> Any:
+    """Return ``value`` with the keys of its dicts in Go's order, at every depth. O(fields)."""
     if isinstance(value, list):
-        inner = at.item if at.code == "a" and at.item is not None else Field("*")
-        return [in_go_order(item, inner) for item in value]
+        item_type = field_type.item if field_type.code == "a" and field_type.item is not None else Field("*")
+        return [in_go_order(item, item_type) for item in value]
     if not isinstance(value, dict):
         return value
-    known = definition(at.ref) if at.code == "@" else None
-    if known is None or not known.fields:
-        inner = at.item if at.code == "m" and at.item is not None else Field("*")
-        return {key: in_go_order(value[key], inner) for key in sorted(value)} if at.code == "m" else value
-    declared = order_of(at.ref)
-    head = [key for key in ("kind", "apiVersion") if key in value and key not in declared]  # TypeMeta comes first
+    struct = definition(field_type.ref) if field_type.code == "@" else None
+    if struct is None or not struct.fields:
+        item_type = field_type.item if field_type.code == "m" and field_type.item is not None else Field("*")
+        return {key: in_go_order(value[key], item_type) for key in sorted(value)} if field_type.code == "m" else value
+    declared = order_of(field_type.ref)
+    type_meta = [key for key in ("kind", "apiVersion") if key in value and key not in declared]  # TypeMeta comes first
     names = [key for key in declared if key in value]
-    rest = [key for key in value if key not in names and key not in head]
-    return {key: in_go_order(value[key], known.fields.get(key, Field("*"))) for key in (*head, *names, *rest)}
+    rest = [key for key in value if key not in names and key not in type_meta]
+    return {key: in_go_order(value[key], struct.fields.get(key, Field("*"))) for key in (*type_meta, *names, *rest)}

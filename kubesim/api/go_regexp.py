@@ -1,4 +1,4 @@
-"""Users' regular expressions: RE2, which has Go's syntax and matches in linear time.
+"""Compile the regular expressions that users supply. They run on RE2, which has Go's syntax and matches in linear time.
 
 >>> compile_pattern("^(?i)(abort|warn)?$").search("Warn") is not None
 True
@@ -10,7 +10,7 @@ from typing import Any
 
 PATTERNS_MAX = 1024
 PROGRAM_BYTES_MAX = 32 << 20
-_GO_WORDING = {
+_GO_WORDING = {  # RE2's error message -> Go's
     "bad repetition operator": "invalid nested repetition operator",
     "invalid named capture group": "invalid named capture",
     "invalid perl operator": "invalid or unsupported Perl syntax",
@@ -32,7 +32,9 @@ def compile_pattern(pattern: str | bytes) -> Any:
     """The compiled pattern, with the methods of ``re.Pattern``. Raises BadPattern."""
     import re2  # type: ignore[import-untyped]
 
-    if r"\C" in re.findall(r"(?s)\\Q.*?(?:\\E|$)|\\.", pattern if isinstance(pattern, str) else pattern.decode("latin-1")):
+    # RE2 accepts the escape \C, but Go does not. Text between \Q and \E is literal and does not count.
+    text = pattern if isinstance(pattern, str) else pattern.decode("latin-1")
+    if r"\C" in re.findall(r"(?s)\\Q.*?(?:\\E|$)|\\.", text):
         raise BadPattern(r"error parsing regexp: invalid escape sequence: `\C`")
     options = re2.Options()
     options.log_errors = False
@@ -40,7 +42,7 @@ def compile_pattern(pattern: str | bytes) -> Any:
     try:
         return re2.compile(pattern, options)
     except re2.error as error:
-        what, _, part = error.args[0].decode(errors="replace").partition(": ")
-        raise BadPattern(f"error parsing regexp: {_GO_WORDING.get(what, what)}: `{part}`") from None
+        reason, _, fragment = error.args[0].decode(errors="replace").partition(": ")
+        raise BadPattern(f"error parsing regexp: {_GO_WORDING.get(reason, reason)}: `{fragment}`") from None
     except UnicodeEncodeError:
         raise BadPattern("error parsing regexp: invalid UTF-8") from None

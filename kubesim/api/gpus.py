@@ -1,14 +1,17 @@
-"""GPU requests of Pods: whole GPUs as an extended resource, a fraction of one with a label."""
+"""Names and helpers for the GPU requests of Pods.
+
+A Pod requests whole GPUs as the extended resource ``nvidia.com/gpu``, or a share (a fraction of one GPU) with a label.
+"""
 
 from collections.abc import Iterable, Mapping
 
 from kubesim.types import Object
 
 GPU = "nvidia.com/gpu"
-WHOLE = 1000  # thousandths of a GPU
+WHOLE = 1000  # one whole GPU, in thousandths
 SHARE_LABEL = "gpu-share/milli"  # on a Pod: thousandths of one GPU
-SHARE_RESOURCE = "gpu-share/milli"  # whole GPUs and shares together, in thousandths: what NodeResourcesFit can filter and score
-MODEL_LABEL = "gpu-share/model"  # on a Node
+SHARE_RESOURCE = "gpu-share/milli"  # a resource that counts whole GPUs and shares in thousandths, for the NodeResourcesFit plugin
+MODEL_LABEL = "gpu-share/model"  # on a Node: the model of its GPUs
 DEVICES_ANNOTATION = "gpu-share/devices"  # on a bound Pod: the indices of its GPUs
 
 

@@ -2,8 +2,8 @@
 
     parse('.status.conditions.[] | select(.type == "Ready") | .status').run(node)     # ["True"]
 
-An expression has any number of outputs, as in jq. ``parse`` raises ``JqError`` for unsupported syntax: definitions,
-variables, reductions, formats, assignments. Specification: jq's manual, version 1.7.
+An expression compiles to a ``Filter``, a function that yields any number of outputs for one input, as in jq. ``parse`` raises ``JqError``
+for unsupported syntax: definitions, variables, reductions, formats and assignments. Specification: jq's manual, version 1.7.
 """
 
 import re
@@ -19,9 +19,9 @@ _TOKEN = re.compile(
 )
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f", '"': '"', "\\": "\\", "/": "/"}
 _COMPARISONS = ("==", "!=", "<", "<=", ">", ">=")
-_ORDER = {"null": 0, "false": 1, "true": 2, "number": 3, "string": 4, "array": 5, "object": 6}
+_TYPE_ORDER = {"null": 0, "false": 1, "true": 2, "number": 3, "string": 4, "array": 5, "object": 6}
 DEPTH_MAX = 100
-TOKENS_MAX = 400  # chained filters nest when they run
+TOKENS_MAX = 400  # bounds the stack depth, because each filter in a chain calls the one before it
 
 
 class JqError(ValueError):
@@ -52,11 +52,14 @@ def parse(source: str) -> Query:
 
 
 class _Parser:
-    """Recursive descent, loosest first: ``|``, ``,``, ``//``, ``or``, ``and``, comparisons, terms with what follows them."""
+    """A recursive descent parser whose methods return compiled filters.
+
+    Precedence, lowest first: ``|``, ``,``, ``//``, ``or``, ``and``, comparisons, terms with their suffixes.
+    """
 
     def __init__(self, source: str) -> None:
         self.source = source
-        self.tokens: list[tuple[str, str, int]] = []
+        self.tokens: list[tuple[str, str, int]] = []  # (group name in _TOKEN, text, offset in the source)
         self.position = 0
         at = 0
         while source[at:].strip():
@@ -77,36 +80,36 @@ class _Parser:
     def peek(self) -> str:
         return self.tokens[self.position][1] if self.position < len(self.tokens) else ""
 
-    def take(self, *texts: str) -> str:
-        """The next token, if it is an operator or word among these."""
+    def accept(self, *texts: str) -> str:
+        """Consume and return the next token if it is one of these operators or keywords. Otherwise return ""."""
         text = self.peek()
         if text in texts and text and self.tokens[self.position][0] != "string":
             self.position += 1
             return text
         return ""
 
-    def need(self, text: str) -> None:
-        if not self.take(text):
+    def expect(self, text: str) -> None:
+        if not self.accept(text):
             raise self.error(f'expected "{text}"' + (f', found "{self.peek()}"' if self.peek() else ""))
 
     def pipe(self, depth: int) -> Filter:
         if depth > DEPTH_MAX:
             raise self.error("nested too deeply")
         left = self.comma(depth)
-        if not self.take("|"):
+        if not self.accept("|"):
             return left
         right = self.pipe(depth + 1)
         return lambda value: (output for each in left(value) for output in right(each))
 
     def comma(self, depth: int) -> Filter:
         parts = [self.alternative(depth)]
-        while self.take(","):
+        while self.accept(","):
             parts.append(self.alternative(depth))
         return parts[0] if len(parts) == 1 else lambda value: (output for part in parts for output in part(value))
 
     def alternative(self, depth: int) -> Filter:
-        left = self.either(depth)
-        if not self.take("//"):
+        left = self.or_expression(depth)
+        if not self.accept("//"):
             return left
         right = self.alternative(depth + 1)
 
@@ -119,21 +122,21 @@ class _Parser:
 
         return run
 
-    def either(self, depth: int) -> Filter:
-        left = self.both(depth)
-        while self.take("or"):
-            left = _logic(left, self.both(depth), True)
+    def or_expression(self, depth: int) -> Filter:
+        left = self.and_expression(depth)
+        while self.accept("or"):
+            left = _logical_operator(left, self.and_expression(depth), True)
         return left
 
-    def both(self, depth: int) -> Filter:
+    def and_expression(self, depth: int) -> Filter:
         left = self.comparison(depth)
-        while self.take("and"):
-            left = _logic(left, self.comparison(depth), False)
+        while self.accept("and"):
+            left = _logical_operator(left, self.comparison(depth), False)
         return left
 
     def comparison(self, depth: int) -> Filter:
         left = self.term(depth)
-        operator = self.take(*_COMPARISONS)
+        operator = self.accept(*_COMPARISONS)
         if not operator:
             return left
         right = self.term(depth)
@@ -143,7 +146,7 @@ class _Parser:
         kind, text, _ = self.tokens[self.position] if self.position < len(self.tokens) else ("", "", 0)
         found: Filter
         if kind == "field":
-            found = _same  # the loop below takes it
+            found = _identity  # ``suffixes`` consumes the token
         elif kind == "string":
             self.position += 1
             found = _constant(_unquote(text))
@@ -151,55 +154,56 @@ class _Parser:
             found = _constant(self.number())
         elif kind == "name":
             found = self.call(depth)
-        elif self.take("("):
+        elif self.accept("("):
             found = self.pipe(depth + 1)
-            self.need(")")
-        elif self.take("["):
+            self.expect(")")
+        elif self.accept("["):
             inner = None if self.peek() == "]" else self.pipe(depth + 1)
-            self.need("]")
+            self.expect("]")
             found = _constant([]) if inner is None else lambda value: iter([list(inner(value))])
-        elif self.take("."):
-            found = self.after_dot(_same, depth, True)
+        elif self.accept("."):
+            found = self.after_dot(_identity, depth, True)
         else:
             raise self.error(f'unexpected "{text}"' if text else "unexpected end")
         return self.suffixes(found, depth)
 
     def suffixes(self, found: Filter, depth: int) -> Filter:
+        """Parse the field accesses, brackets and ``?`` that follow a term."""
         while self.position < len(self.tokens):
             kind, text, _ = self.tokens[self.position]
             if kind == "field":
                 self.position += 1
-                found = _get(found, _constant(text[1:]))
-            elif self.take("["):
+                found = _index_filter(found, _constant(text[1:]))
+            elif self.accept("["):
                 found = self.bracket(found, depth)
-            elif self.take("."):
+            elif self.accept("."):
                 found = self.after_dot(found, depth, False)
-            elif self.take("?"):
-                found = _tried(found)
+            elif self.accept("?"):
+                found = _ignore_errors(found)
             else:
                 break
         return found
 
     def after_dot(self, found: Filter, depth: int, may_end: bool) -> Filter:
-        """Parse the quoted name or bracket after a bare dot."""
+        """Parse the quoted name or bracket after a dot. With ``may_end``, the dot may also stand alone."""
         if self.position < len(self.tokens) and self.tokens[self.position][0] == "string":
             self.position += 1
-            return _get(found, _constant(_unquote(self.tokens[self.position - 1][1])))
-        if self.take("["):
+            return _index_filter(found, _constant(_unquote(self.tokens[self.position - 1][1])))
+        if self.accept("["):
             return self.bracket(found, depth)
         if not may_end:
             raise self.error("expected a name or a bracket after the dot")
         return found
 
     def bracket(self, found: Filter, depth: int) -> Filter:
-        if self.take("]"):
+        if self.accept("]"):
             return lambda value: (output for each in found(value) for output in _iterate(each))
         key = self.pipe(depth + 1)
-        self.need("]")
-        return _get(found, key)
+        self.expect("]")
+        return _index_filter(found, key)
 
     def number(self) -> int | float:
-        sign = -1 if self.take("-") else 1
+        sign = -1 if self.accept("-") else 1
         kind, text, _ = self.tokens[self.position]
         if kind != "number":
             raise self.error("expected a number")
@@ -208,25 +212,26 @@ class _Parser:
 
     def call(self, depth: int) -> Filter:
         name = self.peek()
-        if name in _WORDS:
+        if name in _LITERALS:
             self.position += 1
-            return _constant(_WORDS[name])
+            return _constant(_LITERALS[name])
         parameters: list[Filter] = []
-        if name not in _PLAIN and name not in _WITH_FILTER:
+        if name not in _NULLARY_FUNCTIONS and name not in _UNARY_FUNCTIONS:
             raise self.error(f'unknown function "{name}"')
         self.position += 1
-        if self.take("("):
+        if self.accept("("):
             parameters.append(self.pipe(depth + 1))
-            self.need(")")
-        if len(parameters) != (name in _WITH_FILTER):
-            raise self.error(f'"{name}" takes {"one argument" if name in _WITH_FILTER else "no arguments"}')
+            self.expect(")")
+        parameter_count = 1 if name in _UNARY_FUNCTIONS else 0
+        if len(parameters) != parameter_count:
+            raise self.error(f'"{name}" takes {"one argument" if name in _UNARY_FUNCTIONS else "no arguments"}')
         if parameters:
-            return _WITH_FILTER[name](parameters[0])
-        function = _PLAIN[name]
+            return _UNARY_FUNCTIONS[name](parameters[0])
+        function = _NULLARY_FUNCTIONS[name]
         return lambda value: iter([function(value)])
 
 
-def _same(value: Any) -> Iterator[Any]:
+def _identity(value: Any) -> Iterator[Any]:
     return iter((value,))
 
 
@@ -234,11 +239,13 @@ def _constant(constant: Any) -> Filter:
     return lambda value: iter((constant,))
 
 
-def _get(found: Filter, key: Filter) -> Filter:
+def _index_filter(found: Filter, key: Filter) -> Filter:
     return lambda value: (_index(each, name) for each in found(value) for name in key(value))
 
 
-def _tried(found: Filter) -> Filter:
+def _ignore_errors(found: Filter) -> Filter:
+    """Build jq's ``?``, which ends the output at the first error instead of raising it."""
+
     def run(value: Any) -> Iterator[Any]:
         try:
             yield from found(value)
@@ -248,18 +255,20 @@ def _tried(found: Filter) -> Filter:
     return run
 
 
-def _logic(left: Filter, right: Filter, decides: bool) -> Filter:
+def _logical_operator(left: Filter, right: Filter, short_circuit_value: bool) -> Filter:
+    """Build ``or`` (``short_circuit_value`` is True) or ``and`` (False). A left output with that truth skips the right side."""
+
     def run(value: Any) -> Iterator[Any]:
         for a in left(value):
-            if _truth(a) is decides:
-                yield decides
+            if _is_truthy(a) is short_circuit_value:
+                yield short_circuit_value
             else:
-                yield from (_truth(b) for b in right(value))
+                yield from (_is_truthy(b) for b in right(value))
 
     return run
 
 
-def _truth(value: Any) -> bool:
+def _is_truthy(value: Any) -> bool:
     return value is not None and value is not False
 
 
@@ -293,16 +302,18 @@ def _iterate(value: Any) -> Iterator[Any]:
     raise JqError(f"Cannot iterate over {type_of(value)}")
 
 
-def _rank(value: Any) -> tuple[int, Any]:
-    """jq's order of all values: by type, then by value."""
+def _sort_key(value: Any) -> tuple[int, Any]:
+    """Return a key for jq's total order of values: by type, then by value."""
     kind = str(value).lower() if isinstance(value, bool) else type_of(value)
     if isinstance(value, dict):
-        return _ORDER[kind], (sorted(value), [_rank(value[key]) for key in sorted(value)])
-    return _ORDER[kind], [_rank(each) for each in value] if isinstance(value, list) else 0 if value is None else value
+        return _TYPE_ORDER[kind], (sorted(value), [_sort_key(value[key]) for key in sorted(value)])
+    if isinstance(value, list):
+        return _TYPE_ORDER[kind], [_sort_key(each) for each in value]
+    return _TYPE_ORDER[kind], 0 if value is None else value
 
 
 def _compare(operator: str, left: Any, right: Any) -> bool:
-    a, b = _rank(left), _rank(right)
+    a, b = _sort_key(left), _sort_key(right)
     return {"==": a == b, "!=": a != b, "<": a < b, "<=": a <= b, ">": a > b, ">=": a >= b}[operator]
 
 
@@ -317,17 +328,23 @@ def _unquote(text: str) -> str:
 def _length(value: Any) -> Any:
     if isinstance(value, bool):
         raise JqError("boolean has no length")
-    return 0 if value is None else abs(value) if isinstance(value, int | float) else len(value)
+    if value is None:
+        return 0
+    return abs(value) if isinstance(value, int | float) else len(value)
 
 
-def _number(value: Any) -> int | float:
+def _to_number(value: Any) -> int | float:
     try:
-        return value if isinstance(value, int | float) else float(value) if "." in value else int(value)
+        if isinstance(value, int | float):
+            return value
+        return float(value) if "." in value else int(value)
     except (TypeError, ValueError):
         raise JqError(f"{type_of(value)} ({value!r}) cannot be parsed as a number") from None
 
 
-def _of_texts(name: str, test: Callable[[str, str], bool]) -> Callable[[Filter], Filter]:
+def _string_predicate(name: str, test: Callable[[str, str], bool]) -> Callable[[Filter], Filter]:
+    """Build a jq function with one argument that calls ``test(input, argument)`` on two strings."""
+
     def with_parameter(parameter: Filter) -> Filter:
         def run(value: Any) -> Iterator[Any]:
             for each in parameter(value):
@@ -360,24 +377,24 @@ def _has(parameter: Filter) -> Filter:
     return run
 
 
-_WORDS = {"true": True, "false": False, "null": None}
-_PLAIN: dict[str, Callable[[Any], Any]] = {
-    "not": lambda value: not _truth(value),
+_LITERALS = {"true": True, "false": False, "null": None}
+_NULLARY_FUNCTIONS: dict[str, Callable[[Any], Any]] = {
+    "not": lambda value: not _is_truthy(value),
     "length": _length,
     "keys": lambda value: sorted(value) if isinstance(value, dict) else list(range(_length(value))),
     "type": type_of,
-    "any": lambda value: any(_truth(each) for each in _iterate(value)),
-    "all": lambda value: all(_truth(each) for each in _iterate(value)),
+    "any": lambda value: any(_is_truthy(each) for each in _iterate(value)),
+    "all": lambda value: all(_is_truthy(each) for each in _iterate(value)),
     "first": lambda value: _index(value, 0),
     "last": lambda value: _index(value, -1),
     "tostring": lambda value: value if isinstance(value, str) else str(value).lower() if isinstance(value, bool) else str(value),
-    "tonumber": _number,
+    "tonumber": _to_number,
 }
-_WITH_FILTER: dict[str, Callable[[Filter], Filter]] = {
-    "select": lambda test: lambda value: (value for output in test(value) if _truth(output)),
+_UNARY_FUNCTIONS: dict[str, Callable[[Filter], Filter]] = {
+    "select": lambda test: lambda value: (value for output in test(value) if _is_truthy(output)),
     "map": lambda each: lambda value: iter([[output for item in _iterate(value) for output in each(item)]]),
     "has": _has,
-    "startswith": _of_texts("startswith", str.startswith),
-    "endswith": _of_texts("endswith", str.endswith),
-    "test": _of_texts("test", _matches),
+    "startswith": _string_predicate("startswith", str.startswith),
+    "endswith": _string_predicate("endswith", str.endswith),
+    "test": _string_predicate("test", _matches),
 }

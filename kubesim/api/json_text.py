@@ -13,8 +13,8 @@ import orjson
 from kubesim.api.field import quote
 
 DEPTH_MAX = 400  # for input that orjson rejects: the fallback parser recurses
-WHOLE_DIGITS_MAX = 20
-_HALF = re.compile("[\ud800-\udfff]")
+INTEGER_DIGITS_MAX = 20
+_SURROGATE = re.compile("[\ud800-\udfff]")
 _SPACE = re.compile(r"[ \t\r\n]*")
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
 _LITERALS = {"t": "true", "f": "false", "n": "null"}
@@ -27,7 +27,7 @@ class JsonError(ValueError):
 
 
 class Pairs(list[tuple[str, Any]]):
-    """An object as the list of its members, in the order of the text."""
+    """A JSON object as a list of (key, value) pairs in source order, including duplicate keys."""
 
 
 def loads(raw: bytes) -> Any:
@@ -36,33 +36,33 @@ def loads(raw: bytes) -> Any:
         return orjson.loads(raw)
     except orjson.JSONDecodeError:
         pass
-    _check(raw.decode("latin-1"))  # Go's scanner looks at bytes
+    _check_syntax(raw.decode("latin-1"))  # Go's scanner looks at bytes
     try:  # Go accepts more than orjson: invalid UTF-8, lone surrogates, numbers beyond 64 bits
-        value = json.loads(raw.decode("utf-8", "replace"), parse_int=_whole, parse_float=_float)
+        value = json.loads(raw.decode("utf-8", "replace"), parse_int=_parse_int, parse_float=_parse_float)
     except RecursionError:
         raise JsonError("exceeded max depth") from None
-    return _as_text(value) if b"\\u" in raw else value
+    return _replace_surrogates(value) if b"\\u" in raw else value
 
 
-def _whole(digits: str) -> int | float:
+def _parse_int(digits: str) -> int | float:
     """An integer; beyond 64 bits it is a float, as in Go."""
-    return int(digits) if len(digits) <= WHOLE_DIGITS_MAX and -(2**63) <= int(digits) < 2**63 else _float(digits)
+    return int(digits) if len(digits) <= INTEGER_DIGITS_MAX and -(2**63) <= int(digits) < 2**63 else _parse_float(digits)
 
 
-def _float(digits: str) -> float:
+def _parse_float(digits: str) -> float:
     value = float(digits)
     if math.isinf(value):
         raise JsonError(f"json: cannot unmarshal number {digits} into Go value of type float64")
     return value
 
 
-def _as_text(value: Any) -> Any:
+def _replace_surrogates(value: Any) -> Any:
     """Replace every lone surrogate in a value with U+FFFD."""
     if isinstance(value, str):
-        return value if value.isascii() else _HALF.sub("\ufffd", value)
+        return value if value.isascii() else _SURROGATE.sub("\ufffd", value)
     if isinstance(value, dict):
-        return {_as_text(key): _as_text(item) for key, item in value.items()}
-    return [_as_text(item) for item in value] if isinstance(value, list) else value
+        return {_replace_surrogates(key): _replace_surrogates(item) for key, item in value.items()}
+    return [_replace_surrogates(item) for item in value] if isinstance(value, list) else value
 
 
 def pairs(raw: bytes) -> Any:
@@ -73,20 +73,21 @@ def pairs(raw: bytes) -> Any:
 def member_text(raw: bytes, name: str) -> str:
     """The raw JSON of the last member called ``name`` in a valid JSON object; empty if there is none."""
     text, decoder = raw.decode("utf-8", "replace"), json.JSONDecoder()
-    at, found = _space(text, 0) + 1, ""
-    while text[at := _space(text, at)] != "}":
-        key, at = decoder.raw_decode(text, at)
-        start = _space(text, _space(text, at) + 1)
-        _, at = decoder.raw_decode(text, start)
+    position, found = _skip_space(text, 0) + 1, ""
+    while text[position := _skip_space(text, position)] != "}":
+        key, position = decoder.raw_decode(text, position)
+        start = _skip_space(text, _skip_space(text, position) + 1)
+        _, position = decoder.raw_decode(text, start)
         if key == name:
-            found = text[start:at]
-        at = _space(text, at)
-        at += text[at] == ","
+            found = text[start:position]
+        position = _skip_space(text, position)
+        if text[position] == ",":
+            position += 1
     return found
 
 
 def quoted(character: str) -> str:
-    """A character as Go's scanner shows it."""
+    """Quote a character as the error messages of Go's JSON scanner do."""
     if character == "'":
         return r"'\''"
     if character == '"':
@@ -94,104 +95,106 @@ def quoted(character: str) -> str:
     return f"'{quote(character)[1:-1]}'"
 
 
-def _fail(text: str, at: int, where: str) -> JsonError:
-    if at >= len(text):
+def _syntax_error(text: str, position: int, where: str) -> JsonError:
+    if position >= len(text):
         return JsonError("unexpected end of JSON input")
-    return JsonError(f"invalid character {quoted(text[at])} {where}")
+    return JsonError(f"invalid character {quoted(text[position])} {where}")
 
 
-def _space(text: str, at: int) -> int:
-    match = _SPACE.match(text, at)
-    return match.end() if match else at
+def _skip_space(text: str, position: int) -> int:
+    match = _SPACE.match(text, position)
+    return match.end() if match else position
 
 
-def _check(text: str) -> None:
+def _check_syntax(text: str) -> None:
     """Raise the error of Go's scanner for the first invalid character. Uses an explicit stack, so deep nesting is safe."""
-    at, stack, expects = 0, [], "value"
+    position = 0
+    stack = []  # the opening brackets that are not closed yet
+    expects = "value"  # or "key", or "end" after a complete value
     while True:
-        at = _space(text, at)
+        position = _skip_space(text, position)
         if expects == "value":
-            character = text[at : at + 1]
+            character = text[position : position + 1]
             if character in ("{", "["):
                 stack.append(character)
                 if len(stack) > DEPTH_MAX:
                     raise JsonError("exceeded max depth")
-                at = _space(text, at + 1)
+                position = _skip_space(text, position + 1)
                 closing = "}" if character == "{" else "]"
-                if text[at : at + 1] == closing:
+                if text[position : position + 1] == closing:
                     stack.pop()
-                    at, expects = at + 1, "end"
+                    position, expects = position + 1, "end"
                 else:
                     expects = "key" if character == "{" else "value"
                 continue
-            at, expects = _scalar(text, at), "end"
+            position, expects = _scan_scalar(text, position), "end"
         elif expects == "key":
-            if text[at : at + 1] != '"':
-                raise _fail(text, at, "looking for beginning of object key string")
-            at = _space(text, _string(text, at))
-            if text[at : at + 1] != ":":
-                raise _fail(text, at, "after object key")
-            at, expects = at + 1, "value"
+            if text[position : position + 1] != '"':
+                raise _syntax_error(text, position, "looking for beginning of object key string")
+            position = _skip_space(text, _scan_string(text, position))
+            if text[position : position + 1] != ":":
+                raise _syntax_error(text, position, "after object key")
+            position, expects = position + 1, "value"
         elif not stack:
-            if at < len(text):
-                raise _fail(text, at, "after top-level value")
+            if position < len(text):
+                raise _syntax_error(text, position, "after top-level value")
             return
-        elif text[at : at + 1] == ",":
-            at, expects = at + 1, "key" if stack[-1] == "{" else "value"
-        elif text[at : at + 1] == ("}" if stack[-1] == "{" else "]"):
+        elif text[position : position + 1] == ",":
+            position, expects = position + 1, "key" if stack[-1] == "{" else "value"
+        elif text[position : position + 1] == ("}" if stack[-1] == "{" else "]"):
             stack.pop()
-            at += 1
+            position += 1
         else:
-            raise _fail(text, at, "after object key:value pair" if stack[-1] == "{" else "after array element")
+            raise _syntax_error(text, position, "after object key:value pair" if stack[-1] == "{" else "after array element")
 
 
-def _scalar(text: str, at: int) -> int:
-    """The end of the string, number or literal at ``at``."""
-    character = text[at : at + 1]
+def _scan_scalar(text: str, position: int) -> int:
+    """Return the offset after the string, number or literal that starts at ``position``. Raises JsonError."""
+    character = text[position : position + 1]
     if character == '"':
-        return _string(text, at)
+        return _scan_string(text, position)
     if character in _LITERALS and character:
         word = _LITERALS[character]
         for offset, letter in enumerate(word):
-            if text[at + offset : at + offset + 1] != letter:
-                raise _fail(text, at + offset, f"in literal {word} (expecting {quoted(letter)})")
-        return at + len(word)
+            if text[position + offset : position + offset + 1] != letter:
+                raise _syntax_error(text, position + offset, f"in literal {word} (expecting {quoted(letter)})")
+        return position + len(word)
     if character and character in "-0123456789":
-        return _number(text, at)
-    raise _fail(text, at, "looking for beginning of value")
+        return _scan_number(text, position)
+    raise _syntax_error(text, position, "looking for beginning of value")
 
 
-def _number(text: str, at: int) -> int:
-    match = _NUMBER.match(text, at)
+def _scan_number(text: str, position: int) -> int:
+    match = _NUMBER.match(text, position)
     if match is None:
-        raise _fail(text, at + 1, "in numeric literal")
+        raise _syntax_error(text, position + 1, "in numeric literal")
     end = match.end()
     if text[end : end + 1] == "." and "." not in match[0] and "e" not in match[0].lower():
-        raise _fail(text, end + 1, "after decimal point in numeric literal")
+        raise _syntax_error(text, end + 1, "after decimal point in numeric literal")
     if text[end : end + 1] in ("e", "E") and "e" not in match[0].lower():
-        sign = end + 1 + (text[end + 1 : end + 2] in ("+", "-"))
-        raise _fail(text, sign, "in exponent of numeric literal")
+        has_sign = text[end + 1 : end + 2] in ("+", "-")
+        raise _syntax_error(text, end + 2 if has_sign else end + 1, "in exponent of numeric literal")
     return end
 
 
-def _string(text: str, at: int) -> int:
-    at += 1
+def _scan_string(text: str, position: int) -> int:
+    position += 1
     while True:
-        character = text[at : at + 1]
+        character = text[position : position + 1]
         if character == '"':
-            return at + 1
+            return position + 1
         if not character or ord(character) < 32:
-            raise _fail(text, at, "in string literal")
-        at += 1
+            raise _syntax_error(text, position, "in string literal")
+        position += 1
         if character != "\\":
             continue
-        escape = text[at : at + 1]
+        escape = text[position : position + 1]
         if escape == "u":
             for offset in range(1, 5):
-                if text[at + offset : at + offset + 1] not in _HEX or not text[at + offset : at + offset + 1]:
-                    raise _fail(text, at + offset, "in \\u hexadecimal character escape")
-            at += 5
+                if text[position + offset : position + offset + 1] not in _HEX or not text[position + offset : position + offset + 1]:
+                    raise _syntax_error(text, position + offset, "in \\u hexadecimal character escape")
+            position += 5
         elif escape and escape in _ESCAPES:
-            at += 1
+            position += 1
         else:
-            raise _fail(text, at, "in string escape code")
+            raise _syntax_error(text, position, "in string escape code")

@@ -1,4 +1,5 @@
-"""Limits that keep every accepted object storable, servable and readable again."""
+"""Limits on the size, nesting depth and Pod count of API objects. They ensure that an accepted object can be stored, served and read back.
+"""
 
 from typing import Any
 
@@ -12,9 +13,9 @@ from kubesim.types import Object
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 FIELDS_DEPTH_MAX = DEPTH_MAX + 8  # managedFields mirror the object, a few levels further down
-PODS_MAX = 1_000_000  # of one workload at a time
+PODS_MAX = 1_000_000  # the most Pods that one workload may run at a time
 REPLICATED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
-POD_COUNTS = {
+POD_COUNTS = {  # resource -> the field that sets its number of Pods
     **dict.fromkeys(REPLICATED, "spec.replicas"),
     "jobs.batch": "spec.parallelism",
     "cronjobs.batch": "spec.jobTemplate.spec.parallelism",
@@ -24,7 +25,7 @@ TOO_DEEP = f"exceeded max depth: limit is {DEPTH_MAX}"
 
 
 def check_size(obj: Object, old: Object | None) -> None:
-    """Refuse an object that has no JSON form (400), or that has grown beyond what a client could write back (413)."""
+    """Raise ApiError if an object cannot be encoded as JSON (400), or has grown beyond the size limit of a request body (413)."""
     try:
         size = len(orjson.dumps(obj))
     except orjson.JSONEncodeError as error:
@@ -34,7 +35,7 @@ def check_size(obj: Object, old: Object | None) -> None:
 
 
 def check_pod_count(resource: str, obj: Object, old: Object | None) -> None:
-    """Refuse (422) a workload of ``POD_COUNTS`` that grows to more than ``PODS_MAX`` Pods at a time."""
+    """Raise ApiError (422) if a write raises a workload's number of Pods above ``PODS_MAX``."""
     path = POD_COUNTS[resource]
     count = _pod_count(obj, path)
     if count > PODS_MAX and count > _pod_count(old, path):
@@ -49,7 +50,7 @@ def _pod_count(obj: Object | None, path: str) -> int:
 
 
 def is_too_deep(value: Any) -> bool:
-    """Whether maps and lists are nested more than DEPTH_MAX deep. O(values), without recursion."""
+    """Whether maps and lists nest deeper than DEPTH_MAX, or FIELDS_DEPTH_MAX in managedFields. O(values), without recursion."""
     if not _is_deeper(value, DEPTH_MAX):
         return False
     if _is_deeper(value, FIELDS_DEPTH_MAX) or not isinstance(value, dict) or not isinstance(value.get("metadata"), dict):

@@ -1,8 +1,8 @@
-"""Cache the result of a pure function by the identity of its argument.
+"""Cache the result of a pure function by the identity of its argument. This module re-exports ``kubesim/_core/support/memo.pyx``.
 
 API objects are read-only once sent, and all Pods of a template share one ``containers`` list, so one result serves them all. The cache
-holds a strong reference to each key, so its id cannot be reused. It is bounded and evicts in insertion order, so results never depend on
-memory addresses. ``make_room`` evicts likewise from other caches. Compiled: ``kubesim/_core/memo.pyx``.
+keeps a strong reference to each key, so its id cannot be reused. It is bounded and evicts in insertion order, so results never depend on
+memory addresses. ``make_room`` applies the same eviction to a cache that is an ordinary dict.
 """
 
 from kubesim._core.support.memo import IdentityMemo, clear_memos, make_room, module_cache, retained

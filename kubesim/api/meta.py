@@ -1,6 +1,6 @@
-"""Access to ``metadata``: keys, owners, labels, and copies of an object that change one path of it and share the rest.
+"""Helpers that read an API object's ``metadata``, and helpers that return a copy with one field changed.
 
-Objects are read-only once sent or stored, so nothing here writes into an argument.
+Objects are read-only once sent or stored, so nothing here modifies an argument. A copy shares its unchanged parts with the original.
 """
 
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ from typing import Any
 from kubesim._core.support import delivery
 from kubesim.types import Object
 
-_NONE: Mapping[str, str] = {}
+_EMPTY: Mapping[str, str] = {}
 
 key_of = delivery.key_of  # ``namespace/name``, or ``name`` for a cluster-scoped object: the key of informers and work queues
 
@@ -27,34 +27,34 @@ def namespace_of(obj: Object) -> str:
 
 
 def uid_of(obj: Object) -> str:
-    """``metadata.uid``, empty before the apiserver gave one."""
+    """``metadata.uid``, empty until the apiserver assigns one."""
     uid: str = obj["metadata"].get("uid", "")
     return uid
 
 
 def key(namespace: str, name: str) -> str:
-    """The key of a name in a namespace (empty: cluster-scoped)."""
+    """Return ``namespace/name``, or only the name if ``namespace`` is empty."""
     return f"{namespace}/{name}" if namespace else name
 
 
 def split_key(text: str) -> tuple[str, str]:
-    """(namespace, name) of a key."""
+    """Split a key into (namespace, name). The namespace is empty for a cluster-scoped object."""
     namespace, slash, name = text.partition("/")
     return (namespace, name) if slash else ("", namespace)
 
 
 def labels_of(obj: Object) -> Mapping[str, str]:
     """The labels, empty if there are none; read-only."""
-    return obj["metadata"].get("labels") or _NONE
+    return obj["metadata"].get("labels") or _EMPTY
 
 
 def annotations_of(obj: Object) -> Mapping[str, str]:
     """The annotations, empty if there are none; read-only."""
-    return obj["metadata"].get("annotations") or _NONE
+    return obj["metadata"].get("annotations") or _EMPTY
 
 
 def is_terminating(obj: Object) -> bool:
-    """Whether the object was deleted and waits for finalizers or grace."""
+    """Whether the object has a ``deletionTimestamp``: it waits for its finalizers or for the end of its grace period."""
     return obj["metadata"].get("deletionTimestamp") is not None
 
 
@@ -85,9 +85,9 @@ def is_controlled_by(obj: Object, owner: Object) -> bool:
 
 
 def controller_reference(owner: Object) -> Object:
-    """The owner reference that a controller puts on what it makes (metav1.NewControllerRef).
+    """The owner reference that a controller puts on the objects that it creates (metav1.NewControllerRef).
 
-    ``owner`` must carry apiVersion, kind, name and uid.
+    ``owner`` must have apiVersion, kind, name and uid.
     """
     metadata = owner["metadata"]
     return {
@@ -135,8 +135,8 @@ def with_metadata(obj: Object, **changes: Any) -> Object:
     return copy
 
 
-def _with_strings(obj: Object, field: str, changes: Mapping[str, str | None]) -> Object:
-    values = dict(obj["metadata"].get(field) or _NONE)
+def _with_map_entries(obj: Object, field: str, changes: Mapping[str, str | None]) -> Object:
+    values = dict(obj["metadata"].get(field) or _EMPTY)
     for name, value in changes.items():
         if value is None:
             values.pop(name, None)
@@ -147,23 +147,23 @@ def _with_strings(obj: Object, field: str, changes: Mapping[str, str | None]) ->
 
 def with_labels(obj: Object, changes: Mapping[str, str | None]) -> Object:
     """A copy with labels set, or removed where the value is None."""
-    return _with_strings(obj, "labels", changes)
+    return _with_map_entries(obj, "labels", changes)
 
 
 def with_annotations(obj: Object, changes: Mapping[str, str | None]) -> Object:
     """A copy with annotations set, or removed where the value is None."""
-    return _with_strings(obj, "annotations", changes)
+    return _with_map_entries(obj, "annotations", changes)
 
 
 def default_spec(obj: Object, **defaults: Any) -> Object:
-    """The object with ``spec`` fields filled in where they are missing or null; the object itself when none is."""
+    """Return the object with its missing or null ``spec`` fields set to ``defaults``, or the same object if nothing changes."""
     spec = obj.get("spec") or {}
-    filled = filled_in(spec, defaults)
+    filled = _with_defaults(spec, defaults)
     return obj if filled is obj.get("spec") else {**obj, "spec": filled}
 
 
-def filled_in(values: Object, defaults: Mapping[str, Any]) -> Object:
-    """``values`` with defaults where a field is missing or null; the same dict when there is nothing to fill."""
+def _with_defaults(values: Object, defaults: Mapping[str, Any]) -> Object:
+    """Return ``values`` with its missing or null fields set to ``defaults``, or the same dict if nothing changes."""
     for field in defaults:
         if values.get(field) is None:
             return {**values, **{name: value for name, value in defaults.items() if values.get(name) is None}}

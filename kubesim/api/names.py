@@ -35,27 +35,27 @@ _is_config_key = re.compile(_CONFIG_KEY + r"\Z").match
 _is_port_charset = re.compile(r"[-a-z0-9]+\Z").match
 _is_header_name = re.compile(r"[-A-Za-z0-9]+\Z").match
 _is_percent = re.compile(_PERCENT + r"\Z").match
-is_plain_ipv4 = texts.is_plain_ipv4
-_leading_zeros = re.compile(r"(?<![0-9])0+(?=[0-9])").sub
+is_plain_ipv4 = texts.is_plain_ipv4  # a compiled test for a dotted-decimal address
+_sub_leading_zeros = re.compile(r"(?<![0-9])0+(?=[0-9])").sub
 _has_letter = re.compile("[a-z]").search
 _is_relaxed_env_name = re.compile(r"[ -<>-~]+\Z").match
 
 Check = Callable[[str], list[str]]
 
 
-def _regex(message: str, pattern: str, *examples: str) -> str:
+def _regex_message(message: str, pattern: str, *examples: str) -> str:
     shown = ",  or ".join(f"'{example}'" for example in examples)
     return f"{message} (e.g. {shown}, regex used for validation is '{pattern}')"
 
 
-LABEL_WRONG = _regex(
+LABEL_WRONG = _regex_message(
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an "
     "alphanumeric character",
     _DNS_LABEL,
     "my-name",
     "123-abc",
 )
-SUBDOMAIN_WRONG = _regex(
+SUBDOMAIN_WRONG = _regex_message(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an "
     "alphanumeric character",
     _DNS_SUBDOMAIN,
@@ -64,7 +64,7 @@ SUBDOMAIN_WRONG = _regex(
 _UNDERSCORED_LABEL = "_?[a-z0-9]([-_a-z0-9]*[a-z0-9])?"
 _UNDERSCORED = rf"{_UNDERSCORED_LABEL}(\.{_UNDERSCORED_LABEL})*"
 _is_underscored = re.compile(_UNDERSCORED + r"\Z").match
-UNDERSCORED_WRONG = _regex(
+UNDERSCORED_WRONG = _regex_message(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an "
     "alphanumeric character",
     _UNDERSCORED,
@@ -72,27 +72,27 @@ UNDERSCORED_WRONG = _regex(
 )
 _WILDCARD = rf"\*\.{_DNS_SUBDOMAIN}"
 _is_wildcard = re.compile(_WILDCARD + r"\Z").match
-WILDCARD_WRONG = _regex(
+WILDCARD_WRONG = _regex_message(
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case "
     "alphanumeric characters, '-' or '.' and end with an alphanumeric character",
     _WILDCARD,
     "*.example.com",
 )
-LABEL_1035_WRONG = _regex(
+LABEL_1035_WRONG = _regex_message(
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an "
     "alphanumeric character",
     _DNS_1035,
     "my-name",
     "abc-123",
 )
-QUALIFIED_WRONG = _regex(
+QUALIFIED_WRONG = _regex_message(
     "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character",
     _QUALIFIED,
     "MyName",
     "my.name",
     "123-abc",
 )
-LABEL_VALUE_WRONG = _regex(
+LABEL_VALUE_WRONG = _regex_message(
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an "
     "alphanumeric character",
     _LABEL_VALUE,
@@ -100,54 +100,56 @@ LABEL_VALUE_WRONG = _regex(
     "my_value",
     "12345",
 )
-CONFIG_KEY_WRONG = _regex(
+CONFIG_KEY_WRONG = _regex_message(
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'", _CONFIG_KEY, "key.name", "KEY_NAME", "key-name"
 )
 ENV_NAME_WRONG = "a valid environment variable name must consist only of printable ASCII characters other than '='"
-HEADER_NAME_WRONG = _regex("a valid HTTP header must consist of alphanumeric characters or '-'", "[-A-Za-z0-9]+", "X-Header-Name")
-PERCENT_WRONG = _regex("a valid percent string must be a numeric string followed by an ending '%'", _PERCENT, "1%", "93%")
+HEADER_NAME_WRONG = _regex_message("a valid HTTP header must consist of alphanumeric characters or '-'", "[-A-Za-z0-9]+", "X-Header-Name")
+PERCENT_WRONG = _regex_message("a valid percent string must be a numeric string followed by an ending '%'", _PERCENT, "1%", "93%")
 CIDR_WRONG = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 BITS_BEYOND = "must not have bits set beyond the prefix length"
 PORT_RANGE_WRONG = "must be between 1 and 65535, inclusive"
 NOT_NEGATIVE = "must be greater than or equal to 0"
 
 
-def _size(text: str, size_max: int) -> list[str]:
+def _length_errors(text: str, size_max: int) -> list[str]:
     return [f"must be no more than {size_max} characters"] if len(text) > size_max else []
 
 
-def _bytes(text: str, size_max: int) -> list[str]:
+def _byte_length_errors(text: str, size_max: int) -> list[str]:
     return [f"must be no more than {size_max} bytes"] if len(text) > size_max else []
 
 
 def check_dns_label(text: str) -> list[str]:
     """An RFC 1123 label: names of Namespaces, containers, volumes."""
-    wrong = _size(text, LABEL_SIZE_MAX)
-    return wrong if _is_dns_label(text) else [*wrong, "must not contain dots"] if _is_dns_subdomain(text) else [*wrong, LABEL_WRONG]
+    problems = _length_errors(text, LABEL_SIZE_MAX)
+    if _is_dns_label(text):
+        return problems
+    return [*problems, "must not contain dots" if _is_dns_subdomain(text) else LABEL_WRONG]
 
 
 def check_dns_subdomain(text: str) -> list[str]:
     """An RFC 1123 subdomain: the names of most kinds."""
     if len(text) <= SUBDOMAIN_SIZE_MAX and _is_dns_subdomain(text):
         return []
-    wrong = _size(text, SUBDOMAIN_SIZE_MAX)
-    return wrong if _is_dns_subdomain(text) else [*wrong, SUBDOMAIN_WRONG]
+    problems = _length_errors(text, SUBDOMAIN_SIZE_MAX)
+    return problems if _is_dns_subdomain(text) else [*problems, SUBDOMAIN_WRONG]
 
 
 def check_subdomain_with_underscore(text: str) -> list[str]:
     """A search domain: a subdomain that may have underscores."""
-    return _size(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_underscored(text) else [UNDERSCORED_WRONG])
+    return _length_errors(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_underscored(text) else [UNDERSCORED_WRONG])
 
 
 def check_wildcard_subdomain(text: str) -> list[str]:
     """A name such as *.example.com."""
-    return _size(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_wildcard(text) else [WILDCARD_WRONG])
+    return _length_errors(text, SUBDOMAIN_SIZE_MAX) + ([] if _is_wildcard(text) else [WILDCARD_WRONG])
 
 
 def check_dns_1035_label(text: str) -> list[str]:
-    """A DNS-1035 label: older Services."""
-    wrong = _size(text, LABEL_SIZE_MAX)
-    return wrong if _is_dns_1035(text) else [*wrong, LABEL_1035_WRONG]
+    """A DNS-1035 label, which must start with a letter. Older Kubernetes versions require it for the names of Services."""
+    problems = _length_errors(text, LABEL_SIZE_MAX)
+    return problems if _is_dns_1035(text) else [*problems, LABEL_1035_WRONG]
 
 
 def check_path_segment(text: str) -> list[str]:
@@ -158,56 +160,56 @@ def check_path_segment(text: str) -> list[str]:
 
 
 @lru_cache(_MEMO_MAX)
-def _qualified(text: str) -> tuple[str, ...]:
+def _qualified_name_errors(text: str) -> tuple[str, ...]:
     parts = text.split("/")
-    wrong: list[str] = []
+    problems: list[str] = []
     if len(parts) > 2:
         return (f"a qualified name {QUALIFIED_WRONG[:-1]}) with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')",)
     if len(parts) == 2:
         if not parts[0]:
-            wrong.append("prefix part must be non-empty")
+            problems.append("prefix part must be non-empty")
         else:
-            wrong += [f"prefix part {message}" for message in check_dns_subdomain(parts[0])]
+            problems += [f"prefix part {message}" for message in check_dns_subdomain(parts[0])]
     name = parts[-1]
     if not name:
-        wrong.append("name part must be non-empty")
+        problems.append("name part must be non-empty")
     else:
-        wrong += [f"name part {message}" for message in _bytes(name, LABEL_SIZE_MAX)]
+        problems += [f"name part {message}" for message in _byte_length_errors(name, LABEL_SIZE_MAX)]
     if not _is_qualified(name):
-        wrong.append(f"name part {QUALIFIED_WRONG}")
-    return tuple(wrong)
+        problems.append(f"name part {QUALIFIED_WRONG}")
+    return tuple(problems)
 
 
 def check_qualified_name(text: str) -> list[str]:
     """A label or annotation key, a resource name, a finalizer: ``[prefix/]name``."""
-    return list(_qualified(text))
+    return list(_qualified_name_errors(text))
 
 
 @lru_cache(_MEMO_MAX)
-def _label_value(text: str) -> tuple[str, ...]:
-    wrong = _bytes(text, LABEL_SIZE_MAX)
-    return tuple(wrong if _is_label_value(text) else [*wrong, LABEL_VALUE_WRONG])
+def _label_value_errors(text: str) -> tuple[str, ...]:
+    problems = _byte_length_errors(text, LABEL_SIZE_MAX)
+    return tuple(problems if _is_label_value(text) else [*problems, LABEL_VALUE_WRONG])
 
 
 def check_label_value(text: str) -> list[str]:
     """A label value: empty, or up to 63 characters of a name."""
-    return list(_label_value(text))
+    return list(_label_value_errors(text))
 
 
 def check_port_name(text: str) -> list[str]:
     """A port name: an IANA service name."""
-    wrong: list[str] = []
+    problems: list[str] = []
     if len(text) > 15:
-        wrong.append("must be no more than 15 characters")
+        problems.append("must be no more than 15 characters")
     if not _is_port_charset(text):
-        wrong.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
+        problems.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
     if not _has_letter(text):
-        wrong.append("must contain at least one letter (a-z)")
+        problems.append("must contain at least one letter (a-z)")
     if "--" in text:
-        wrong.append("must not contain consecutive hyphens")
+        problems.append("must not contain consecutive hyphens")
     if text and (text[0] == "-" or text[-1] == "-"):
-        wrong.append("must not begin or end with a hyphen")
-    return wrong
+        problems.append("must not begin or end with a hyphen")
+    return problems
 
 
 def check_port_number(number: int) -> list[str]:
@@ -216,7 +218,7 @@ def check_port_number(number: int) -> list[str]:
 
 
 def check_env_name(text: str) -> list[str]:
-    """An environment variable's name, as relaxed in v1.34: printable ASCII but '='."""
+    """An environment variable's name, as relaxed in v1.34: any printable ASCII except '='."""
     return [] if _is_relaxed_env_name(text) else [ENV_NAME_WRONG]
 
 
@@ -227,32 +229,32 @@ def check_header_name(text: str) -> list[str]:
 
 def check_config_key(text: str) -> list[str]:
     """A key of a ConfigMap or a Secret."""
-    wrong = _size(text, SUBDOMAIN_SIZE_MAX)
+    problems = _length_errors(text, SUBDOMAIN_SIZE_MAX)
     if not _is_config_key(text):
-        wrong.append(CONFIG_KEY_WRONG)
+        problems.append(CONFIG_KEY_WRONG)
     if text == ".":
-        wrong.append("must not be '.'")
+        problems.append("must not be '.'")
     elif text == "..":
-        wrong.append("must not be '..'")
+        problems.append("must not be '..'")
     elif text.startswith(".."):
-        wrong.append("must not start with '..'")
-    return wrong
+        problems.append("must not start with '..'")
+    return problems
 
 
 def check_ip(text: str) -> list[str]:
     """An IPv4 or IPv6 address in an unambiguous form (StrictIPCIDRValidation)."""
     if is_plain_ipv4(text):
         return []
-    plain = without_leading_zeros(text)
-    if not is_ip(plain):
+    stripped = without_leading_zeros(text)
+    if not is_ip(stripped):
         return ["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]
-    if plain != text:
+    if stripped != text:
         return ["must not have leading 0s"]
-    return ["must not be an IPv4-mapped IPv6 address"] if _is_mapped(text) else []
+    return ["must not be an IPv4-mapped IPv6 address"] if _is_ipv4_mapped(text) else []
 
 
 def is_ip(text: str) -> bool:
-    """Whether the text is an address as upstream parses it (no zone). Plain IPv4 costs one regular expression."""
+    """Whether upstream parses the text as an IP address. An IPv6 zone such as ``%eth0`` is not allowed."""
     if is_plain_ipv4(text):
         return True
     try:
@@ -264,10 +266,10 @@ def is_ip(text: str) -> bool:
 
 def without_leading_zeros(text: str) -> str:
     """Strip leading zeros from the octets of an IPv4 address or CIDR. Other strings are returned unchanged."""
-    return text if ":" in text else _leading_zeros("", text)
+    return text if ":" in text else _sub_leading_zeros("", text)
 
 
-def _is_mapped(text: str) -> bool:
+def _is_ipv4_mapped(text: str) -> bool:
     address = ipaddress.ip_address(text)
     return isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None
 
@@ -277,21 +279,21 @@ def check_endpoint_ip(text: str) -> list[str]:
     if ":" not in text and not text.startswith(("0.", "127.", "169.254.", "224.")):
         return []
     address = ipaddress.ip_address(text)
-    wrong: list[str] = []
+    problems: list[str] = []
     if address.is_unspecified:
-        wrong.append(f"may not be unspecified ({text})")
+        problems.append(f"may not be unspecified ({text})")
     if address.is_loopback:
-        wrong.append("may not be in the loopback range (127.0.0.0/8, ::1/128)")
+        problems.append("may not be in the loopback range (127.0.0.0/8, ::1/128)")
     if address.is_link_local:
-        wrong.append("may not be in the link-local range (169.254.0.0/16, fe80::/10)")
+        problems.append("may not be in the link-local range (169.254.0.0/16, fe80::/10)")
     if address.is_multicast and (text.startswith("224.0.0.") or text.lower().startswith("ff02:")):
-        wrong.append("may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)")
-    return wrong
+        problems.append("may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)")
+    return problems
 
 
 @lru_cache(16)
 def network_of(cidr: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
-    """A cached ``ip_network``: clusters use only a few ranges."""
+    """Return ``ipaddress.ip_network(cidr)``. The result is cached, because a cluster uses only a few ranges."""
     return ipaddress.ip_network(cidr)
 
 
@@ -303,16 +305,16 @@ def check_cidr(text: str) -> list[str]:
 
 def _cidr_problem(text: str) -> str:
     host, slash, size = text.partition("/")
-    plain = f"{without_leading_zeros(host)}/{_leading_zeros('', size)}"
+    stripped = f"{without_leading_zeros(host)}/{_sub_leading_zeros('', size)}"
     try:
-        interface = ipaddress.ip_interface(plain)
+        interface = ipaddress.ip_interface(stripped)
     except ValueError:
         return CIDR_WRONG
     if not slash or not size.isdecimal() or "%" in host:
         return CIDR_WRONG
-    if plain != text:
+    if stripped != text:
         return "must not have leading 0s in IP or prefix length"
-    if _is_mapped(host):
+    if _is_ipv4_mapped(host):
         return "must not have an IPv4-mapped IPv6 address"
     return "" if interface.ip == interface.network.network_address else BITS_BEYOND
 
@@ -328,26 +330,26 @@ def is_percent(text: str) -> bool:
 
 
 def label_errors(labels: Mapping[str, str] | None, path: str) -> list[FieldError]:
-    """Errors of a map of labels, in the order of its keys."""
-    wrong = [(name, value) for name, value in (labels or {}).items() if _qualified(name) or _label_value(value)]
-    if not wrong:
+    """Validate the keys and values of a map of labels. The errors are sorted by key."""
+    invalid_labels = [(name, value) for name, value in (labels or {}).items() if _qualified_name_errors(name) or _label_value_errors(value)]
+    if not invalid_labels:
         return []
     return [
         field.invalid(path, text, message)
-        for name, value in sorted(wrong)
-        for text, messages in ((name, _qualified(name)), (value, _label_value(value)))
+        for name, value in sorted(invalid_labels)
+        for text, messages in ((name, _qualified_name_errors(name)), (value, _label_value_errors(value)))
         for message in messages
     ]
 
 
 def annotation_errors(annotations: Mapping[str, str] | None, path: str) -> list[FieldError]:
-    """Errors of a map of annotations: keys are qualified names in lower case, all together at most 256 KiB."""
-    wrong: list[FieldError] = []
+    """Validate a map of annotations: keys must be qualified names (ignoring case), and the total size at most 256 KiB."""
+    problems: list[FieldError] = []
     size = 0
     for name, value in (annotations or {}).items():
         size += len((name + value).encode(errors="surrogatepass"))
-        if messages := _qualified(name.lower()):
-            wrong += [field.invalid(path, name, message) for message in messages]
+        if messages := _qualified_name_errors(name.lower()):
+            problems += [field.invalid(path, name, message) for message in messages]
     if size > ANNOTATIONS_SIZE_MAX:
-        wrong.append(field.too_long(path, ANNOTATIONS_SIZE_MAX))
-    return wrong
+        problems.append(field.too_long(path, ANNOTATIONS_SIZE_MAX))
+    return problems

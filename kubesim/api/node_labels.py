@@ -1,4 +1,7 @@
-"""Classify a Node's labels and taints: those of its pool, its zone, the individual machine, or a transient state."""
+"""Classify a Node's labels and taints by what they describe: its node pool, its zone, the individual machine, or a temporary state.
+
+Autoscalers and what-if analyses use this to decide which labels and taints a new node would have.
+"""
 
 import re
 from collections import Counter
@@ -11,16 +14,17 @@ from kubesim.types import Object
 HOSTNAME, ZONE, OLD_ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"
 INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 CONTROL_PLANE_ROLES = frozenset(f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master", "etcd"))
-PASSING_TAINTS = (
+# Key prefixes of the taints that mark a temporary state, such as a node condition, startup or shutdown.
+TEMPORARY_TAINT_PREFIXES = (
     "node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "karpenter.sh/disrupt", "karpenter.sh/unregistered", "readiness.k8s.io/",
     "ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler", "aws-node-termination-handler/", "weave.works/kured",
     "cloud.google.com/impending-node-termination", *(f"{each}-taint.cluster-autoscaler." for each in ("startup", "status", "ignore")),
 )  # fmt: skip
-KWOK = "kwok.x-k8s.io/node"  # an annotation, whose value is "fake"
+KWOK = "kwok.x-k8s.io/node"  # a Node annotation; the value "fake" marks a node that kwok simulates
 OLD_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}
 TERMINATION = "karpenter.sh/termination"  # a finalizer, which Karpenter removes when the machine is gone
-_PLACE = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
-_IDENTITY = re.compile(r"(^|[/._-])(hostname|(node|host|machine|instance|server)[._-]?(id|name|ip)|serial|uuid)$", re.IGNORECASE)
+_ZONE_OR_REGION_KEY = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
+_MACHINE_ID_KEY = re.compile(r"(^|[/._-])(hostname|(node|host|machine|instance|server)[._-]?(id|name|ip)|serial|uuid)$", re.IGNORECASE)
 
 
 def zone_of(node: Object) -> str:
@@ -30,59 +34,65 @@ def zone_of(node: Object) -> str:
 
 
 def registered_labels(labels: Mapping[str, str]) -> dict[str, str]:
-    """The labels of a registered node, apart from its hostname: the given ones, and its platform under the current and the old keys."""
+    """Return ``labels`` plus the OS and architecture labels that a kubelet registers, under both current and beta keys."""
     full = {"kubernetes.io/arch": "amd64", "kubernetes.io/os": "linux", **labels}
     return full | {old: full[new] for new, old in OLD_LABELS.items()}
 
 
 def is_for_kwok(node: Object) -> bool:
-    """Whether a Node asks kwok to stand in for its kubelet."""
+    """Whether a Node is annotated to be simulated by kwok instead of having a kubelet."""
     return annotations_of(node).get(KWOK) == "fake"
 
 
 def is_control_plane(node: Object) -> bool:
-    """Whether a node has a role of the control plane or of etcd, under any label that a distribution uses."""
+    """Whether a Node has a control plane or etcd role label, in any of the spellings that distributions use."""
     labels = labels_of(node)
     return any(labels.get(role, "false") != "false" for role in CONTROL_PLANE_ROLES) or labels.get("kubernetes.io/role") == "master"
 
 
 def is_place(key: str) -> bool:
     """Whether a label names a zone or a region, including the topology labels of storage drivers."""
-    return _PLACE.search(key) is not None
+    return _ZONE_OR_REGION_KEY.search(key) is not None
 
 
 def lasting_taints(node: Object) -> list[Object]:
-    """The taints of a node, without those of a condition, a shutdown or an agent that is starting."""
+    """Return a Node's taints, except temporary ones that mark a node condition, a shutdown or an agent that is starting."""
     return [
         {key: taint[key] for key in ("key", "value", "effect") if key in taint}
         for taint in value_at(node, "spec.taints") or ()
-        if not taint["key"].startswith(PASSING_TAINTS) and not taint["key"].endswith("not-ready")
+        if not taint["key"].startswith(TEMPORARY_TAINT_PREFIXES) and not taint["key"].endswith("not-ready")
     ]
 
 
 def release_patch(node: Object) -> Object | None:
-    """The merge patch that lets the Node of a stopped machine be deleted; None if it needs none."""
+    """Return a merge patch that removes Karpenter's finalizer so that the Node can be deleted, or None if the Node does not have it."""
     finalizers = node["metadata"].get("finalizers") or ()
-    return {"metadata": {"finalizers": [each for each in finalizers if each != TERMINATION] or None}} if TERMINATION in finalizers else None
+    if TERMINATION not in finalizers:
+        return None
+    remaining = [each for each in finalizers if each != TERMINATION]
+    return {"metadata": {"finalizers": remaining or None}}
 
 
 def affinity_keys(volume: Object) -> Iterator[str]:
-    """The node labels by which a PersistentVolume is tied to its place."""
+    """Yield the label keys that a PersistentVolume's required node affinity matches with the operator ``In``."""
     for term in value_at(volume, "spec.nodeAffinity.required.nodeSelectorTerms") or ():
         yield from (each["key"] for each in term.get("matchExpressions", ()) if each["operator"] == "In")
 
 
 class MachineLabels:
-    """Finds the labels that identify one machine. ``storage_keys`` are the labels by which volumes and drivers select nodes."""
+    """Finds the labels that identify an individual machine, such as its hostname or instance ID.
+
+    ``storage_keys`` are the label keys by which volumes and CSI drivers select nodes.
+    """
 
     def __init__(self, nodes: Sequence[Object], storage_keys: Iterable[str]) -> None:
-        self._holders = Counter(pair for node in nodes for pair in labels_of(node).items())
-        self._shared_keys = {key for (key, _), count in self._holders.items() if count > 1}
+        self._node_counts = Counter(pair for node in nodes for pair in labels_of(node).items())
+        self._shared_keys = {key for (key, _), count in self._node_counts.items() if count > 1}
         self._storage_keys = set(storage_keys)
 
     def of(self, node: Object) -> list[str]:
         """The keys of the labels whose values are unique to this machine."""
         labels = labels_of(node)
         names = (name_of(node), labels.get(HOSTNAME))
-        own = (key for key in labels if key not in self._shared_keys and not is_place(key) and "pool" not in key)
-        return [key for key in own if labels[key] in names or key in self._storage_keys or _IDENTITY.search(key)]
+        unshared_keys = (key for key in labels if key not in self._shared_keys and not is_place(key) and "pool" not in key)
+        return [key for key in unshared_keys if labels[key] in names or key in self._storage_keys or _MACHINE_ID_KEY.search(key)]

@@ -1,4 +1,8 @@
-"""Templates for new nodes of a pool: what its nodes have in common, including the objects that node agents publish."""
+"""Derive a template for the new nodes of a node pool from the pool's existing nodes. Autoscalers and what-if analyses add nodes from it.
+
+A template has what the nodes share, including the objects that node agents publish: the CSINode, ResourceSlices, CSIStorageCapacities and
+static Pods. Here "most nodes" means at least half of them.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -9,13 +13,22 @@ from kubesim.api import quantity
 from kubesim.api.conditions import is_true
 from kubesim.api.documents import value_at
 from kubesim.api.meta import annotations_of, labels_of, name_of, namespace_of, uid_of
-from kubesim.api.node_labels import HOSTNAME, INSTANCE_TYPE, ZONE, MachineLabels, affinity_keys, is_place, lasting_taints, zone_of
+from kubesim.api.node_labels import (
+    HOSTNAME,
+    INSTANCE_TYPE,
+    ZONE,
+    MachineLabels,
+    affinity_keys,
+    is_place,
+    lasting_taints,
+    zone_of,
+)
 from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, TOTAL
 from kubesim.types import Object
 
 SLICES = "resourceslices.resource.k8s.io"
 MIRROR = "kubernetes.io/config.mirror"
-ObjectsOf = Callable[[str], Iterable[Object]]  # by resource, such as Cluster.objects, Snapshot.all or a controller's view.list
+ObjectsOf = Callable[[str], Iterable[Object]]  # lists the objects of a resource, as Cluster.objects and Snapshot.all do
 
 
 @dataclass(frozen=True)
@@ -24,10 +37,10 @@ class NodeTemplate:
 
     Attributes:
         node: A Node without a name: labels, taints, capacity and allocatable.
-        machine_labels: Labels that identify a machine. A new node has its name as their value.
+        machine_labels: The keys of labels that identify one machine. On a new node, their value is the node's name.
         drivers: The entries of its CSINode.
         slices: The specs of its ResourceSlices.
-        capacities: The CSIStorageCapacities of its own disks, while they are empty.
+        capacities: The CSIStorageCapacities of its local disks. A new node gets them with all space free.
         static_pods: Its static Pods, as manifests.
     """
 
@@ -39,12 +52,15 @@ class NodeTemplate:
     static_pods: Sequence[Object] = ()
 
     def named(self, name: str) -> Object:
-        """The Node called ``name``."""
+        """Return a Node with this name, built from the template."""
         labels = {**labels_of(self.node), **dict.fromkeys((HOSTNAME, *self.machine_labels), name)}
         return {"apiVersion": "v1", "kind": "Node", **self.node, "metadata": {**self.node["metadata"], "name": name, "labels": labels}}
 
     def companions(self, node: Object) -> list[tuple[str, Object]]:
-        """The objects to create with a Node, each with its resource. A stored Node owns them, so they are deleted with it."""
+        """Return the CSINode, ResourceSlices and CSIStorageCapacities to create along with a Node, as (resource, object) pairs.
+
+        If the Node has a UID, it becomes their owner, so that they are deleted with it.
+        """
         name, labels = name_of(node), labels_of(node)
         owner = {"ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": name, "uid": uid_of(node)}]} if uid_of(node) else {}
         found: list[tuple[str, Object]] = []
@@ -73,66 +89,93 @@ class NodeTemplates:
     def __init__(self, objects: ObjectsOf) -> None:
         self.nodes = list(objects("nodes"))
         self._drivers = {name_of(each): value_at(each, "spec.drivers") or () for each in objects(CSI_NODES)}
-        self._slices = _grouped((each["spec"].get("nodeName"), each["spec"]) for each in objects(SLICES))
-        self._mirrors = _grouped((pod["spec"].get("nodeName"), pod) for pod in objects("pods") if MIRROR in annotations_of(pod))
-        given = (each for each in objects(CAPACITIES) if TOTAL in annotations_of(each))
-        self._capacities = _grouped((pair, each) for each in given for pair in (value_at(each, "nodeTopology.matchLabels") or {}).items())
+        self._slices = _group_by_key((each["spec"].get("nodeName"), each["spec"]) for each in objects(SLICES))
+        self._mirror_pods = _group_by_key((pod["spec"].get("nodeName"), pod) for pod in objects("pods") if MIRROR in annotations_of(pod))
+        # The CSIStorageCapacities that are annotated with their total size, keyed by each (label, value) pair that they select.
+        sized = (each for each in objects(CAPACITIES) if TOTAL in annotations_of(each))
+        self._capacities = _group_by_key(
+            (pair, each) for each in sized for pair in (value_at(each, "nodeTopology.matchLabels") or {}).items()
+        )
         keys = [key for drivers in self._drivers.values() for driver in drivers for key in driver.get("topologyKeys") or ()]
         keys += [key for volume in objects("persistentvolumes") for key in affinity_keys(volume)]
         self._machine_labels = MachineLabels(self.nodes, keys)
-        self._places = {zone_of(node): {key: value for key, value in labels_of(node).items() if is_place(key)} for node in self.nodes}
+        self._zone_labels = {  # zone -> the zone and region labels of a node in it
+            zone_of(node): {key: value for key, value in labels_of(node).items() if is_place(key)} for node in self.nodes
+        }
 
     def of(self, members: Sequence[Object], zone: str = "", like: Object | None = None) -> NodeTemplate:
-        """The template of a pool with these nodes, in a zone.
+        """Return the template for a new node in ``zone`` of the pool whose nodes are ``members``.
 
-        Of a pool with several machine sizes it is the size of ``like``, or else the most frequent. An empty pool gets only the labels
-        of its zone.
+        If the pool has several machine sizes, the template has the size of the Node ``like``, or else the most frequent size. The
+        template of an empty pool has only the labels of the zone.
         """
-        place = {**self._places.get(zone, {}), ZONE: zone} if zone else {}
+        zone_labels = {**self._zone_labels.get(zone, {}), ZONE: zone} if zone else {}
         if not members:
-            return NodeTemplate({"metadata": {"labels": place}})
+            return NodeTemplate({"metadata": {"labels": zone_labels}})
         size = _size_of(like) if like else Counter(map(_size_of, members)).most_common(1)[0][0]
-        alike = [node for node in members if _size_of(node) == size]
-        alike = [node for node in alike if is_true(node, "Ready")] or alike
-        own = sorted({key for node in alike for key in self._machine_labels.of(node)} - {HOSTNAME})
-        labels = {key: value for key, value in self._common_labels(alike, zone).items() if key not in (HOSTNAME, *own)}
-        labels |= {key: zone for key in labels if zone and is_place(key) and labels[key] == zone_of(alike[0])} | place
-        taints = [taint for taint in lasting_taints(alike[0]) if all(taint in lasting_taints(node) for node in alike)]
-        status = {key: _usual_amounts([value_at(node, f"status.{key}") or {} for node in alike]) for key in ("capacity", "allocatable")}
+        same_size = [node for node in members if _size_of(node) == size]
+        samples = [node for node in same_size if is_true(node, "Ready")] or same_size
+        machine_keys = sorted({key for node in samples for key in self._machine_labels.of(node)} - {HOSTNAME})
+        labels = {key: value for key, value in self._common_labels(samples, zone).items() if key not in (HOSTNAME, *machine_keys)}
+        # A label that repeats the samples' zone, such as a CSI driver's topology label, gets the new zone.
+        labels |= {key: zone for key in labels if zone and is_place(key) and labels[key] == zone_of(samples[0])}
+        labels |= zone_labels
+        taints = [taint for taint in lasting_taints(samples[0]) if all(taint in lasting_taints(node) for node in samples)]
+        status = {
+            key: _typical_amounts([value_at(node, f"status.{key}") or {} for node in samples]) for key in ("capacity", "allocatable")
+        }
         node = {"metadata": {"labels": labels}, "spec": {"taints": taints}, "status": status}
-        return NodeTemplate(node, own, self.usual_drivers(alike), self._devices(alike), self._disks(alike), self._static_pods(alike))
+        return NodeTemplate(
+            node,
+            machine_keys,
+            self.usual_drivers(samples),
+            self._typical_slices(samples),
+            self._typical_capacities(samples),
+            self._static_pods(samples),
+        )
 
     def _common_labels(self, nodes: Sequence[Object], zone: str) -> dict[str, str]:
-        """The labels that all nodes share, plus per-zone labels: one value in each zone, on several nodes of this zone."""
+        """Return the labels that are equal on all nodes, plus those that vary only by zone.
+
+        A label varies by zone if every node has the key, and the nodes in ``zone`` (at least two) agree on its value.
+        """
         local = [node for node in nodes if zone_of(node) == zone]
-        zonal = _common(local) if len(local) > 1 else {}
-        return {key: value for key, value in zonal.items() if all(key in labels_of(node) for node in nodes)} | _common(nodes)
+        zonal = _shared_labels(local) if len(local) > 1 else {}
+        return {key: value for key, value in zonal.items() if all(key in labels_of(node) for node in nodes)} | _shared_labels(nodes)
 
     def usual_drivers(self, nodes: Sequence[Object]) -> list[Object]:
-        """The CSI drivers that most nodes have, with their median limits. A new node may not have registered them yet."""
-        entries = _grouped((each["name"], each) for node in nodes for each in self._drivers.get(name_of(node), ()))
-        usual = (each for each in entries.values() if 2 * len(each) >= len(nodes))
-        return [_median(each, lambda entry: value_at(entry, "allocatable.count") or 0) for each in usual]
+        """Return the CSINode entries of the drivers that most nodes have, each with the median volume limit.
 
-    def _devices(self, nodes: Sequence[Object]) -> list[Object]:
-        """The current slices of a node with the median number of devices, without the taints that mark a device as broken."""
+        A majority is enough because a node that has just joined may not have registered its drivers yet.
+        """
+        entries = _group_by_key((each["name"], each) for node in nodes for each in self._drivers.get(name_of(node), ()))
+        on_most_nodes = (each for each in entries.values() if 2 * len(each) >= len(nodes))
+        return [_median(each, lambda entry: value_at(entry, "allocatable.count") or 0) for each in on_most_nodes]
+
+    def _typical_slices(self, nodes: Sequence[Object]) -> list[Object]:
+        """Return the ResourceSlice specs of the node with the median number of devices, or none unless most nodes have slices.
+
+        Only the latest generation of each device pool is kept. Device taints are dropped, because they mark one device as broken.
+        """
         published = [self._slices[name_of(node)] for node in nodes if name_of(node) in self._slices]
         if 2 * len(published) < len(nodes):
             return []
         specs = _median(published, lambda each: sum(len(spec.get("devices", ())) for spec in each))
-        pools = _grouped(((spec["driver"], spec["pool"]["name"]), spec["pool"].get("generation", 0)) for spec in specs)
+        pools = _group_by_key(((spec["driver"], spec["pool"]["name"]), spec["pool"].get("generation", 0)) for spec in specs)
         current = (spec for spec in specs if spec["pool"].get("generation", 0) == max(pools[spec["driver"], spec["pool"]["name"]]))
         return [{**spec, "devices": list(map(_untainted, spec["devices"]))} if "devices" in spec else spec for spec in current]
 
-    def _disks(self, nodes: Sequence[Object]) -> list[Object]:
+    def _typical_capacities(self, nodes: Sequence[Object]) -> list[Object]:
+        """Return the CSIStorageCapacity of median size for each storage class in which most nodes have a local disk."""
         pairs = ((key, labels_of(node)[key]) for node in nodes for key in self._machine_labels.of(node))
-        by_class = _grouped((each["storageClassName"], each) for pair in pairs for each in self._capacities.get(pair, ()))
-        usual = (each for each in by_class.values() if 2 * len(each) >= len(nodes))
-        return [_median(each, lambda capacity: quantity.value(annotations_of(capacity)[TOTAL])) for each in usual]
+        by_class = _group_by_key((each["storageClassName"], each) for pair in pairs for each in self._capacities.get(pair, ()))
+        on_most_nodes = (each for each in by_class.values() if 2 * len(each) >= len(nodes))
+        return [_median(each, lambda capacity: quantity.value(annotations_of(capacity)[TOTAL])) for each in on_most_nodes]
 
     def _static_pods(self, nodes: Sequence[Object]) -> list[Object]:
-        mirrors = (pod for node in nodes for pod in self._mirrors.get(name_of(node), ()))
-        by_name = _grouped(((namespace_of(pod), name_of(pod).removesuffix(f"-{pod['spec']['nodeName']}")), pod) for pod in mirrors)
+        """Return manifests of the static Pods that most nodes run, derived from their mirror Pods."""
+        mirrors = (pod for node in nodes for pod in self._mirror_pods.get(name_of(node), ()))
+        by_name = _group_by_key(((namespace_of(pod), name_of(pod).removesuffix(f"-{pod['spec']['nodeName']}")), pod) for pod in mirrors)
         return [
             {"metadata": {"name": name, "namespace": namespace, "labels": dict(labels_of(pods[0]))}, "spec": pods[0]["spec"]}
             for (namespace, name), pods in by_name.items()
@@ -140,7 +183,7 @@ class NodeTemplates:
         ]
 
 
-def _grouped(pairs: Iterable[tuple[Any, Any]]) -> dict[Any, list[Any]]:
+def _group_by_key(pairs: Iterable[tuple[Any, Any]]) -> dict[Any, list[Any]]:
     groups = defaultdict(list)
     for key, value in pairs:
         groups[key].append(value)
@@ -158,13 +201,13 @@ def _size_of(node: Object) -> tuple[Any, ...]:
     return labels.get(INSTANCE_TYPE), labels.get("kubernetes.io/arch"), labels.get("kubernetes.io/os"), amounts.get("cpu"), gigabytes
 
 
-def _common(nodes: Sequence[Object]) -> dict[str, str]:
+def _shared_labels(nodes: Sequence[Object]) -> dict[str, str]:
     return {key: value for key, value in labels_of(nodes[0]).items() if all(labels_of(node).get(key) == value for node in nodes)}
 
 
-def _usual_amounts(amounts: Sequence[Mapping[str, str]]) -> dict[str, str]:
-    """The median of each resource that most nodes have. A device plugin reports nothing while it starts."""
-    found = _grouped((name, text) for each in amounts for name, text in each.items() if quantity.value(text))
+def _typical_amounts(amounts: Sequence[Mapping[str, str]]) -> dict[str, str]:
+    """Return the median of each resource that most nodes have. Zeros are ignored, since a starting device plugin reports none."""
+    found = _group_by_key((name, text) for each in amounts for name, text in each.items() if quantity.value(text))
     return {name: _median(texts, quantity.milli_value) for name, texts in found.items() if 2 * len(texts) >= len(amounts)}
 
 

@@ -1,7 +1,8 @@
-"""The public boundary: a caller's values become plain, interned copies, and results become copies that the caller owns.
+"""Convert the values that users pass to kubesim's Python API into interned copies made only of JSON types.
 
-Inside kubesim objects are read-only and share their parts, and caches recognise a part by its identity. Interning makes equal
-content identical, so those caches also work for Pods that were read from a file or built in a loop.
+Inside kubesim, objects are read-only and share their nested dicts and lists, which caches recognise by identity. Interning makes equal
+content identical, so those caches also work for Pods that were read from a file or built in a loop. In the other direction, ``copy`` makes
+a deep copy of a result, which the user is free to modify.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,8 +16,8 @@ from kubesim._core.support.trees import NotJson, TreeInterner, copy
 __all__ = ["DEPTH_MAX", "Interner", "NotJson", "copy", "is_object", "to_json_type"]
 
 DEPTH_MAX = 128
-VALUES_MAX = 5_000_000  # in one object
-PARTS_MAX = 1 << 16  # dicts and lists that an interner keeps
+VALUES_MAX = 5_000_000  # the most values that one object may contain
+PARTS_MAX = 1 << 16  # the most dicts and lists that an interner caches
 JSON_TYPES = (dict, list, str, int, float, bool, type(None))
 
 
@@ -45,13 +46,13 @@ def to_json_type(value: Any) -> Any:
     Raises:
         NotJson: The value has no JSON form.
     """
-    converted = _converted(value)
+    converted = _convert(value)
     if type(converted) not in JSON_TYPES:
         raise NotJson(f"the value is of type {type(value).__name__}; expected a string, number, boolean, list or dict")
     return converted
 
 
-def _converted(value: Any) -> Any:
+def _convert(value: Any) -> Any:
     if isinstance(value, type | bytes | bytearray):
         return value
     if isinstance(value, Enum):

@@ -18,18 +18,18 @@ _DEFAULT_CAPABILITIES = frozenset((
 _ALLOWED_VOLUMES = frozenset((
     "configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "image", "persistentVolumeClaim", "projected", "secret",
 ))  # fmt: skip
-_SYSCTLS = frozenset((
+_ALLOWED_SYSCTLS = frozenset((
     "kernel.shm_rmid_forced", "net.ipv4.ip_local_port_range", "net.ipv4.ip_unprivileged_port_start", "net.ipv4.tcp_syncookies",
     "net.ipv4.ping_group_range", "net.ipv4.ip_local_reserved_ports", "net.ipv4.tcp_keepalive_time", "net.ipv4.tcp_fin_timeout",
     "net.ipv4.tcp_keepalive_intvl", "net.ipv4.tcp_keepalive_probes", "net.ipv4.tcp_rmem", "net.ipv4.tcp_wmem",
 ))  # fmt: skip
-_PROFILES = (None, "Localhost", "RuntimeDefault")
+_ALLOWED_PROFILES = (None, "Localhost", "RuntimeDefault")
 _APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
-_SELINUX_TYPES = ("", "container_t", "container_init_t", "container_kvm_t", "container_engine_t")
+_ALLOWED_SELINUX_TYPES = ("", "container_t", "container_init_t", "container_kvm_t", "container_engine_t")
 
 
 class Violation(NamedTuple):
-    """A rule that is broken, and how."""
+    """A failed check: a short reason, and details such as the offending containers."""
 
     reason: str
     detail: str = ""
@@ -47,10 +47,12 @@ def _containers(spec: Object) -> Iterator[Object]:
 
 
 def _context(container: Object) -> Object:
+    """Return the ``securityContext`` of a container or of a Pod spec."""
     return container.get("securityContext") or {}
 
 
-def _named(names: Iterable[str], noun: str = "container") -> str:
+def _with_noun(names: Iterable[str], noun: str = "container") -> str:
+    """Format names after their noun: ``container "a"`` or ``containers "a", "b"``."""
     listed = list(names)
     return f"{noun}{'s' if len(listed) > 1 else ''} {_quoted(listed)}"
 
@@ -59,7 +61,8 @@ def _quoted(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
-def _bad(spec: Object, is_bad: Callable[[Object], bool]) -> list[str]:
+def _containers_where(spec: Object, is_bad: Callable[[Object], bool]) -> list[str]:
+    """Return the names of the containers whose security context satisfies ``is_bad``."""
     return [container["name"] for container in _containers(spec) if is_bad(_context(container))]
 
 
@@ -67,38 +70,40 @@ def _is_windows(spec: Object) -> bool:
     return (spec.get("os") or {}).get("name") == "windows"
 
 
-def _escalation(metadata: Object, spec: Object) -> Violation | None:
-    bad = [] if _is_windows(spec) else _bad(spec, lambda context: context.get("allowPrivilegeEscalation") is not False)
-    detail = f"{_named(bad)} must set securityContext.allowPrivilegeEscalation=false"
-    return Violation("allowPrivilegeEscalation != false", detail) if bad else None
+def _privilege_escalation(metadata: Object, spec: Object) -> Violation | None:
+    offenders = [] if _is_windows(spec) else _containers_where(spec, lambda context: context.get("allowPrivilegeEscalation") is not False)
+    detail = f"{_with_noun(offenders)} must set securityContext.allowPrivilegeEscalation=false"
+    return Violation("allowPrivilegeEscalation != false", detail) if offenders else None
 
 
-def _added(context: Object) -> list[str]:
+def _added_capabilities(context: Object) -> list[str]:
     return (context.get("capabilities") or {}).get("add") or []
 
 
 def _capabilities(metadata: Object, spec: Object) -> Violation | None:
-    bad, wrong = [], set()
+    offenders, forbidden = [], set()
     for container in _containers(spec):
-        extra = [name for name in _added(_context(container)) if name not in _DEFAULT_CAPABILITIES]
+        extra = [name for name in _added_capabilities(_context(container)) if name not in _DEFAULT_CAPABILITIES]
         if extra:
-            bad.append(container["name"])
-            wrong.update(extra)
-    detail = f"{_named(bad)} must not include {_quoted(sorted(wrong))} in securityContext.capabilities.add" if bad else ""
-    return Violation("non-default capabilities", detail) if bad else None
+            offenders.append(container["name"])
+            forbidden.update(extra)
+    if not offenders:
+        return None
+    detail = f"{_with_noun(offenders)} must not include {_quoted(sorted(forbidden))} in securityContext.capabilities.add"
+    return Violation("non-default capabilities", detail)
 
 
 def _capabilities_restricted(metadata: Object, spec: Object) -> Violation | None:
     if _is_windows(spec):
         return None
-    keeps = _bad(spec, lambda context: "ALL" not in ((context.get("capabilities") or {}).get("drop") or ()))
-    adds = _bad(spec, lambda context: any(name != "NET_BIND_SERVICE" for name in _added(context)))
-    wrong = sorted({name for each in _containers(spec) for name in _added(_context(each)) if name != "NET_BIND_SERVICE"})
+    not_dropping_all = _containers_where(spec, lambda context: "ALL" not in ((context.get("capabilities") or {}).get("drop") or ()))
+    adding_forbidden = _containers_where(spec, lambda context: any(name != "NET_BIND_SERVICE" for name in _added_capabilities(context)))
+    forbidden = sorted({name for each in _containers(spec) for name in _added_capabilities(_context(each)) if name != "NET_BIND_SERVICE"})
     details = []
-    if keeps:
-        details.append(f'{_named(keeps)} must set securityContext.capabilities.drop=["ALL"]')
-    if adds:
-        details.append(f"{_named(adds)} must not include {_quoted(wrong)} in securityContext.capabilities.add")
+    if not_dropping_all:
+        details.append(f'{_with_noun(not_dropping_all)} must set securityContext.capabilities.drop=["ALL"]')
+    if adding_forbidden:
+        details.append(f"{_with_noun(adding_forbidden)} must not include {_quoted(forbidden)} in securityContext.capabilities.add")
     return Violation("unrestricted capabilities", "; ".join(details)) if details else None
 
 
@@ -109,106 +114,114 @@ def _host_namespaces(metadata: Object, spec: Object) -> Violation | None:
 
 def _host_paths(metadata: Object, spec: Object) -> Violation | None:
     names = [volume["name"] for volume in spec.get("volumes") or () if volume.get("hostPath") is not None]
-    return Violation("hostPath volumes", _named(names, "volume")) if names else None
+    return Violation("hostPath volumes", _with_noun(names, "volume")) if names else None
 
 
 def _host_ports(metadata: Object, spec: Object) -> Violation | None:
-    bad, ports = [], set()
+    offenders, ports = [], set()
     for container in _containers(spec):
         found = [str(port["hostPort"]) for port in container.get("ports") or () if port.get("hostPort")]
         if found:
-            bad.append(container["name"])
+            offenders.append(container["name"])
             ports.update(found)
-    uses = "use" if len(bad) > 1 else "uses"
+    uses = "use" if len(offenders) > 1 else "uses"
     plural = "s" if len(ports) > 1 else ""
-    detail = f"{_named(bad)} {uses} hostPort{plural} {', '.join(sorted(ports))}" if bad else ""
-    return Violation("hostPort", detail) if bad else None
+    detail = f"{_with_noun(offenders)} {uses} hostPort{plural} {', '.join(sorted(ports))}" if offenders else ""
+    return Violation("hostPort", detail) if offenders else None
 
 
 def _probed_hosts(metadata: Object, spec: Object) -> Violation | None:
     """Probes and lifecycle hooks may not set ``host``."""
-    bad, hosts = set(), set()
+    offenders, hosts = set(), set()
     for container in _containers(spec):
         hooks = container.get("lifecycle") or {}
-        asked = [container.get(name) for name in ("livenessProbe", "readinessProbe", "startupProbe")]
-        asked += [hooks.get("postStart"), hooks.get("preStop")]
-        ways = [each.get(way) or {} for each in asked if each for way in ("httpGet", "tcpSocket")]
-        if found := {way["host"] for way in ways if way.get("host")}:
-            bad.add(container["name"])
+        handlers = [container.get(name) for name in ("livenessProbe", "readinessProbe", "startupProbe")]
+        handlers += [hooks.get("postStart"), hooks.get("preStop")]
+        actions = [each.get(action) or {} for each in handlers if each for action in ("httpGet", "tcpSocket")]
+        if found := {action["host"] for action in actions if action.get("host")}:
+            offenders.add(container["name"])
             hosts |= found
-    what = f"{'use' if len(bad) > 1 else 'uses'} probe or lifecycle host{'s' if len(hosts) > 1 else ''} {_quoted(sorted(hosts))}"
-    return Violation("probe or lifecycle host", f"{_named(sorted(bad))} {what}") if bad else None
+    what = f"{'use' if len(offenders) > 1 else 'uses'} probe or lifecycle host{'s' if len(hosts) > 1 else ''} {_quoted(sorted(hosts))}"
+    return Violation("probe or lifecycle host", f"{_with_noun(sorted(offenders))} {what}") if offenders else None
 
 
 def _privileged(metadata: Object, spec: Object) -> Violation | None:
-    bad = _bad(spec, lambda context: bool(context.get("privileged")))
-    return Violation("privileged", f"{_named(bad)} must not set securityContext.privileged=true") if bad else None
+    offenders = _containers_where(spec, lambda context: bool(context.get("privileged")))
+    return Violation("privileged", f"{_with_noun(offenders)} must not set securityContext.privileged=true") if offenders else None
 
 
 def _proc_mount(metadata: Object, spec: Object) -> Violation | None:
-    bad = _bad(spec, lambda context: context.get("procMount") not in (None, "Default"))
-    wrong = sorted({_context(each)["procMount"] for each in _containers(spec) if _context(each).get("procMount") not in (None, "Default")})
-    return Violation("procMount", f"{_named(bad)} must not set securityContext.procMount to {_quoted(wrong)}") if bad else None
+    offenders = _containers_where(spec, lambda context: context.get("procMount") not in (None, "Default"))
+    mounts = (_context(each).get("procMount") for each in _containers(spec))
+    forbidden = sorted({mount for mount in mounts if mount is not None and mount != "Default"})
+    if not offenders:
+        return None
+    return Violation("procMount", f"{_with_noun(offenders)} must not set securityContext.procMount to {_quoted(forbidden)}")
 
 
 def _volume_types(metadata: Object, spec: Object) -> Violation | None:
-    bad, types = [], []
+    offenders, types = [], []
     for volume in spec.get("volumes") or ():
-        wrong = [name for name, source in volume.items() if name != "name" and source is not None and name not in _ALLOWED_VOLUMES]
-        if wrong:
-            bad.append(volume["name"])
-            types += [name for name in wrong if name not in types]
-    if not bad:
+        forbidden = [name for name, source in volume.items() if name != "name" and source is not None and name not in _ALLOWED_VOLUMES]
+        if forbidden:
+            offenders.append(volume["name"])
+            types += [name for name in forbidden if name not in types]
+    if not offenders:
         return None
-    uses, plural = ("use", "s") if len(bad) > 1 else ("uses", "")
+    uses, plural = ("use", "s") if len(offenders) > 1 else ("uses", "")
     what = f"{uses} restricted volume type{plural if len(types) > 1 else ''} {_quoted(sorted(types))}"
-    return Violation("restricted volume types", f"{_named(bad, 'volume')} {what}")
+    return Violation("restricted volume types", f"{_with_noun(offenders, 'volume')} {what}")
 
 
-def _setters(spec: Object, is_bad: Callable[[Object], bool]) -> str:
+def _offending_locations(spec: Object, is_bad: Callable[[Object], bool]) -> str:
     """Describe where the forbidden setting is: the Pod, some of its containers, or both."""
-    bad = _bad(spec, is_bad)
-    return " and ".join([*(["pod"] if is_bad(_context(spec)) else []), *([_named(bad)] if bad else [])])
+    offenders = _containers_where(spec, is_bad)
+    locations = ["pod"] if is_bad(_context(spec)) else []
+    if offenders:
+        locations.append(_with_noun(offenders))
+    return " and ".join(locations)
 
 
-def _values(spec: Object, value: Callable[[Object], str | None], allowed: Iterable[str | None]) -> list[str]:
-    """What the security contexts of a Pod have that is not allowed."""
-    return sorted({found for each in (spec, *_containers(spec)) if (found := value(_context(each))) not in allowed and found is not None})
+def _forbidden_values(spec: Object, value: Callable[[Object], str | None], allowed: Iterable[str | None]) -> list[str]:
+    """Return the sorted values of one setting, in the Pod's and its containers' security contexts, that are not in ``allowed``."""
+    settings = (value(_context(each)) for each in (spec, *_containers(spec)))
+    return sorted({setting for setting in settings if setting not in allowed and setting is not None})
 
 
-def _has_own_users(spec: Object) -> bool:
+def _uses_user_namespace(spec: Object) -> bool:
     """Whether the Pod runs in a user namespace (``hostUsers: false``)."""
     return spec.get("hostUsers") is False
 
 
-def _procs_with_users(metadata: Object, spec: Object) -> Violation | None:
-    return None if _has_own_users(spec) else _proc_mount(metadata, spec)
+def _proc_mount_baseline(metadata: Object, spec: Object) -> Violation | None:
+    return None if _uses_user_namespace(spec) else _proc_mount(metadata, spec)
 
 
 def _non_root(metadata: Object, spec: Object) -> Violation | None:
-    if _has_own_users(spec):
+    if _uses_user_namespace(spec):
         return None
     reason = "runAsNonRoot != true"
-    if who := _setters(spec, lambda context: context.get("runAsNonRoot") is False):
-        return Violation(reason, f"{who} must not set securityContext.runAsNonRoot=false")
-    implicit = [] if _context(spec).get("runAsNonRoot") else _bad(spec, lambda context: context.get("runAsNonRoot") is None)
-    return Violation(reason, f"pod or {_named(implicit)} must set securityContext.runAsNonRoot=true") if implicit else None
+    if where := _offending_locations(spec, lambda context: context.get("runAsNonRoot") is False):
+        return Violation(reason, f"{where} must not set securityContext.runAsNonRoot=false")
+    implicit = [] if _context(spec).get("runAsNonRoot") else _containers_where(spec, lambda context: context.get("runAsNonRoot") is None)
+    return Violation(reason, f"pod or {_with_noun(implicit)} must set securityContext.runAsNonRoot=true") if implicit else None
 
 
 def _run_as_user(metadata: Object, spec: Object) -> Violation | None:
-    who = "" if _has_own_users(spec) else _setters(spec, lambda context: context.get("runAsUser") == 0)
-    return Violation("runAsUser=0", f"{who} must not set runAsUser=0") if who else None
+    where = "" if _uses_user_namespace(spec) else _offending_locations(spec, lambda context: context.get("runAsUser") == 0)
+    return Violation("runAsUser=0", f"{where} must not set runAsUser=0") if where else None
 
 
-def _profile(context: Object) -> str | None:
+def _seccomp_profile(context: Object) -> str | None:
     found: str | None = (context.get("seccompProfile") or {}).get("type")
     return found
 
 
 def _seccomp(metadata: Object, spec: Object) -> Violation | None:
-    who = _setters(spec, lambda context: _profile(context) not in _PROFILES)
-    detail = f"{who} must not set securityContext.seccompProfile.type to {_quoted(_values(spec, _profile, _PROFILES))}"
-    return Violation("seccompProfile", detail) if who else None
+    where = _offending_locations(spec, lambda context: _seccomp_profile(context) not in _ALLOWED_PROFILES)
+    forbidden = _forbidden_values(spec, _seccomp_profile, _ALLOWED_PROFILES)
+    detail = f"{where} must not set securityContext.seccompProfile.type to {_quoted(forbidden)}"
+    return Violation("seccompProfile", detail) if where else None
 
 
 def _seccomp_restricted(metadata: Object, spec: Object) -> Violation | None:
@@ -216,9 +229,9 @@ def _seccomp_restricted(metadata: Object, spec: Object) -> Violation | None:
         return None
     if explicit := _seccomp(metadata, spec):
         return explicit
-    bad = [] if _profile(_context(spec)) else _bad(spec, lambda context: _profile(context) is None)
-    detail = f'pod or {_named(bad)} must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
-    return Violation("seccompProfile", detail) if bad else None
+    offenders = [] if _seccomp_profile(_context(spec)) else _containers_where(spec, lambda context: _seccomp_profile(context) is None)
+    detail = f'pod or {_with_noun(offenders)} must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost"'
+    return Violation("seccompProfile", detail) if offenders else None
 
 
 def _app_armor_profile(context: Object) -> str | None:
@@ -228,17 +241,18 @@ def _app_armor_profile(context: Object) -> str | None:
 
 def _app_armor(metadata: Object, spec: Object) -> Violation | None:
     """Check AppArmor profiles, both in fields and in the legacy annotations."""
-    who = _setters(spec, lambda context: _app_armor_profile(context) not in _PROFILES)
-    wrong = [
+    where = _offending_locations(spec, lambda context: _app_armor_profile(context) not in _ALLOWED_PROFILES)
+    forbidden = [
         f"{key}={quote(value)}"
         for key, value in sorted((metadata.get("annotations") or {}).items())
         if key.startswith(_APP_ARMOR) and value not in ("", "runtime/default") and not value.startswith("localhost/")
     ]
-    if wrong:
-        who = f"{who} and " * bool(who) + f"annotation{'s' if len(wrong) > 1 else ''}"
-    values = _values(spec, _app_armor_profile, _PROFILES) + wrong
+    if forbidden:
+        noun = "annotations" if len(forbidden) > 1 else "annotation"
+        where = f"{where} and {noun}" if where else noun
+    values = _forbidden_values(spec, _app_armor_profile, _ALLOWED_PROFILES) + forbidden
     reason = f"forbidden AppArmor profile{'s' if len(values) > 1 else ''}"
-    return Violation(reason, f"{who} must not set AppArmor profile type to {_quoted(values)}") if who else None
+    return Violation(reason, f"{where} must not set AppArmor profile type to {_quoted(values)}") if where else None
 
 
 def _selinux_type(context: Object) -> str:
@@ -246,34 +260,35 @@ def _selinux_type(context: Object) -> str:
 
 
 def _selinux(metadata: Object, spec: Object) -> Violation | None:
-    types = _values(spec, _selinux_type, _SELINUX_TYPES)
-    wrong = [f"type{'s' if len(types) > 1 else ''} {_quoted(types)}"] if types else []
+    types = _forbidden_values(spec, _selinux_type, _ALLOWED_SELINUX_TYPES)
+    forbidden = [f"type{'s' if len(types) > 1 else ''} {_quoted(types)}"] if types else []
     for part in ("user", "role"):
         if any((_context(each).get("seLinuxOptions") or {}).get(part) for each in (spec, *_containers(spec))):
-            wrong.append(f"{part} may not be set")
+            forbidden.append(f"{part} may not be set")
 
     def is_bad(context: Object) -> bool:
         options = context.get("seLinuxOptions") or {}
-        return _selinux_type(context) not in _SELINUX_TYPES or bool(options.get("user") or options.get("role"))
+        return _selinux_type(context) not in _ALLOWED_SELINUX_TYPES or bool(options.get("user") or options.get("role"))
 
-    detail = f"{_setters(spec, is_bad)} set forbidden securityContext.seLinuxOptions: {'; '.join(wrong)}"
-    return Violation("seLinuxOptions", detail) if wrong else None
+    detail = f"{_offending_locations(spec, is_bad)} set forbidden securityContext.seLinuxOptions: {'; '.join(forbidden)}"
+    return Violation("seLinuxOptions", detail) if forbidden else None
 
 
 def _sysctls(metadata: Object, spec: Object) -> Violation | None:
-    wrong = [each["name"] for each in (spec.get("securityContext") or {}).get("sysctls") or () if each["name"] not in _SYSCTLS]
-    return Violation("forbidden sysctls", ", ".join(wrong)) if wrong else None
+    forbidden = [each["name"] for each in (spec.get("securityContext") or {}).get("sysctls") or () if each["name"] not in _ALLOWED_SYSCTLS]
+    return Violation("forbidden sysctls", ", ".join(forbidden)) if forbidden else None
 
 
 def _host_process(metadata: Object, spec: Object) -> Violation | None:
-    who = _setters(spec, lambda context: bool((context.get("windowsOptions") or {}).get("hostProcess")))
-    return Violation("hostProcess", f"{who} must not set securityContext.windowsOptions.hostProcess=true") if who else None
+    where = _offending_locations(spec, lambda context: bool((context.get("windowsOptions") or {}).get("hostProcess")))
+    return Violation("hostProcess", f"{where} must not set securityContext.windowsOptions.hostProcess=true") if where else None
 
 
+# The tables are keyed by upstream's check IDs. At the restricted level, stricter checks replace those in this first table.
 _ONLY_BASELINE: dict[str, Check] = {
     "capabilities_baseline": _capabilities,
     "hostPathVolumes": _host_paths,
-    "procMount": _procs_with_users,
+    "procMount": _proc_mount_baseline,
     "seccompProfile_baseline": _seccomp,
 }
 _BASELINE: dict[str, Check] = {
@@ -287,7 +302,7 @@ _BASELINE: dict[str, Check] = {
     "windowsHostProcess": _host_process,
 }
 _RESTRICTED: dict[str, Check] = {
-    "allowPrivilegeEscalation": _escalation,
+    "allowPrivilegeEscalation": _privilege_escalation,
     "capabilities_restricted": _capabilities_restricted,
     "procMount_restricted": _proc_mount,
     "restrictedVolumes": _volume_types,
@@ -298,11 +313,11 @@ _RESTRICTED: dict[str, Check] = {
 
 
 def violations(pod: Object, level: str) -> list[Violation]:
-    """The rules of a level that a Pod or template breaks: those of baseline first, each in the order of their ids."""
+    """Return the checks of ``level`` that a Pod or Pod template fails: baseline checks first, each group sorted by check ID."""
     if level not in (BASELINE, RESTRICTED):
         return []
-    first = {**_BASELINE, **(_ONLY_BASELINE if level == BASELINE else {})}
-    checks = [first[name] for name in sorted(first)]
+    baseline = {**_BASELINE, **(_ONLY_BASELINE if level == BASELINE else {})}
+    checks = [baseline[name] for name in sorted(baseline)]
     if level == RESTRICTED:
         checks += [_RESTRICTED[name] for name in sorted(_RESTRICTED)]
     metadata, spec = pod.get("metadata") or {}, pod.get("spec") or {}

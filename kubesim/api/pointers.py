@@ -7,19 +7,20 @@ exceptions to this rule: strings and always-serialized fields are not pointers, 
 from functools import cache
 
 _PREFIXES = ("io.k8s.api.", "io.k8s.apiextensions-apiserver.pkg.apis.", "io.k8s.kube-aggregator.pkg.apis.", "io.k8s.apimachinery.pkg.apis.")
-_RULES = ("failurePolicy", "matchPolicy")
-_WEBHOOK = (*_RULES, "sideEffects")
-TEXT_POINTERS: dict[str, tuple[str, ...]] = {
+_POLICY_FIELDS = ("failurePolicy", "matchPolicy")
+_WEBHOOK_FIELDS = (*_POLICY_FIELDS, "sideEffects")
+# String fields that are pointers (``*string``).
+STRING_POINTERS: dict[str, tuple[str, ...]] = {
     "admissionregistration.v1.MatchResources": ("matchPolicy",),
     "admissionregistration.v1.MutatingAdmissionPolicySpec": ("failurePolicy",),
-    "admissionregistration.v1.MutatingWebhook": (*_WEBHOOK, "reinvocationPolicy"),
+    "admissionregistration.v1.MutatingWebhook": (*_WEBHOOK_FIELDS, "reinvocationPolicy"),
     "admissionregistration.v1.NamedRuleWithOperations": ("scope",),
     "admissionregistration.v1.ParamRef": ("parameterNotFoundAction",),
     "admissionregistration.v1.Rule": ("scope",),
     "admissionregistration.v1.RuleWithOperations": ("scope",),
     "admissionregistration.v1.ServiceReference": ("path",),
     "admissionregistration.v1.ValidatingAdmissionPolicySpec": ("failurePolicy",),
-    "admissionregistration.v1.ValidatingWebhook": _WEBHOOK,
+    "admissionregistration.v1.ValidatingWebhook": _WEBHOOK_FIELDS,
     "admissionregistration.v1.Validation": ("reason",),
     "admissionregistration.v1.WebhookClientConfig": ("url",),
     "apiextensions.v1.CustomResourceDefinitionVersion": ("deprecationWarning",),
@@ -187,20 +188,20 @@ WRITTEN_POINTERS: dict[str, tuple[str, ...]] = {
 
 
 @cache
-def _short(definition: str) -> str:
+def _short_name(definition: str) -> str:
     return next((definition.removeprefix(prefix) for prefix in _PREFIXES if definition.startswith(prefix)), "")
 
 
-def text_pointers(definition: str) -> tuple[str, ...]:
-    """The strings of a definition ("io.k8s.api.core.v1.PodSpec") that are pointers."""
-    return TEXT_POINTERS.get(_short(definition), ())
+def string_pointers(definition: str) -> tuple[str, ...]:
+    """Return the string fields of an OpenAPI definition ("io.k8s.api.core.v1.PodSpec") that are pointers."""
+    return STRING_POINTERS.get(_short_name(definition), ())
 
 
 def omitted_zeros(definition: str) -> tuple[str, ...]:
-    """The numbers and booleans of a definition that are left out when they are 0 or false."""
-    return OMITTED_ZEROS.get(_short(definition), ())
+    """Return the number and boolean fields of a definition that Go omits when they are 0 or false."""
+    return OMITTED_ZEROS.get(_short_name(definition), ())
 
 
 def written_pointers(definition: str) -> tuple[str, ...]:
-    """Those of a definition's always-written fields that are null when not set."""
-    return (*WRITTEN_POINTERS.get(_short(definition), ()), *text_pointers(definition))
+    """Return the pointer fields of a definition that serialize as null when unset, if Go always writes them."""
+    return (*WRITTEN_POINTERS.get(_short_name(definition), ()), *string_pointers(definition))

@@ -1,4 +1,4 @@
-"""Errors and warnings about a user's input, each with its place."""
+"""Errors and warnings about a user's input files, each with its location."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -11,12 +11,12 @@ ALIKE_MAX = 3
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One error or warning: its place (source, document, object, line) and its message."""
+    """One error or warning, with its location. Numbers count from 1, and are 0 if unknown."""
 
-    source: str
+    source: str  # a file name, or the name of the argument or object concerned
     message: str
-    document: int = 0
-    label: str = ""
+    document: int = 0  # the number of the YAML or JSON document in the source
+    label: str = ""  # names the object that the problem is in
     line: int = 0
     column: int = 0
 
@@ -30,7 +30,7 @@ class Problem:
 
 
 class ManifestError(Error, ValueError):
-    """Input that cannot be read or applied; ``problems`` has every problem that was found, ``str()`` one per line."""
+    """Input that cannot be read or applied. ``problems`` has every problem that was found, and ``str()`` lists one per line."""
 
     def __init__(self, problems: Sequence[Problem]) -> None:
         super().__init__("\n".join(str(problem) for problem in problems))
@@ -46,9 +46,10 @@ def refusal(source: str, message: str) -> ManifestError:
 
 
 def folded(warnings: Iterable[object]) -> Iterator[str]:
-    """Deduplicate warnings. One that more than ``ALIKE_MAX`` objects of a file share is reported once, with a count."""
+    """Yield the distinct warnings. If a message occurs more than ``ALIKE_MAX`` times in one source, yield it once with a count."""
     groups: dict[object, list[str]] = {}
     for text, warning in {str(each): each for each in warnings}.items():
-        groups.setdefault((warning.source, warning.message) if isinstance(warning, Problem) else text, []).append(text)
+        key = (warning.source, warning.message) if isinstance(warning, Problem) else text
+        groups.setdefault(key, []).append(text)
     for texts in groups.values():
         yield from texts if len(texts) <= ALIKE_MAX else [f"{texts[0]} (and {len(texts) - 1:,} more like it)"]

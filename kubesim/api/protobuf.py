@@ -4,8 +4,7 @@ A message decodes to a dict of the fields that are set. The codec converts the t
 quantities, int-or-string, embedded objects, wrapped lists and inlined structs. Go writes all non-pointer scalars, so a zero on the wire
 means unset, except in pointer fields (``pointers.py``).
 
-Upstream: apimachinery/pkg/runtime/serializer/protobuf, the generated.proto files and the Marshal methods of the types with
-a form of their own.
+Upstream: apimachinery/pkg/runtime/serializer/protobuf, the generated.proto files, and the custom Marshal methods of types such as Time.
 """
 
 import base64
@@ -20,14 +19,14 @@ import orjson
 from kubesim._core.support.protobuf import DecodeError, Layout
 from kubesim.api.always import is_pointer
 from kubesim.api.json_text import JsonError, loads
-from kubesim.api.pointers import omitted_zeros, text_pointers
+from kubesim.api.pointers import omitted_zeros, string_pointers
 from kubesim.api.schema import definition
 from kubesim.kernel.time import SECOND, SECOND_MAX, SECOND_MIN, format_micro_time, format_time, parse_time
 from kubesim.types import Object
 
 DATA = "protobuf-v1.36.json.gz"
 META = "k8s.io.apimachinery.pkg.apis.meta.v1."
-_SPELLINGS = {
+_JSON_NAMES = {  # protobuf field name -> JSON field name, where they differ
     "Webhooks": "webhooks", "Expression": "expression", "Name": "name", "uID": "uid", "aPIGroup": "apiGroup", "schema": "$schema",
     "ref": "$ref",
     "xKubernetesPreserveUnknownFields": "x-kubernetes-preserve-unknown-fields",
@@ -93,12 +92,13 @@ _CONVERSIONS: dict[str, Conversion] = {
         lambda wire: wire.get("schema", wire.get("allows", False)),
     ),
 }
-# The messages that are read and written as declared: zeros are kept, and bytes stay bytes.
-_LITERAL = frozenset((*_CONVERSIONS, "Unknown", "WatchEvent"))
+# The messages whose fields are not converted: zeros are kept, and bytes are not base64-encoded.
+_UNCONVERTED_MESSAGES = frozenset((*_CONVERSIONS, "Unknown", "WatchEvent"))
 
 
 @cache
 def _table() -> dict[str, list[list[Any]]]:
+    """Load the message definitions: message name -> one [number, name, type, label] row per field."""
     table: dict[str, list[list[Any]]] = orjson.loads(gzip.decompress(get_data("kubesim.api.data", DATA) or b""))
     return table
 
@@ -109,26 +109,26 @@ def declared_fields(name: str) -> list[tuple[str, str]]:
 
 
 def schema_name(name: str) -> str:
-    """The name of a message's definition in the JSON schema."""
-    for ours, theirs in (
+    """Convert a protobuf message name to the name of its OpenAPI definition."""
+    for old_prefix, new_prefix in (
         ("k8s.io.apiextensions_apiserver.", "io.k8s.apiextensions-apiserver."),
         ("k8s.io.kube_aggregator.", "io.k8s.kube-aggregator."),
         ("k8s.io.", "io.k8s."),
     ):
-        if name.startswith(ours):
-            return theirs + name.removeprefix(ours)
+        if name.startswith(old_prefix):
+            return new_prefix + name.removeprefix(old_prefix)
     return name
 
 
 def message_name(schema: str) -> str:
-    """The name of the message of a definition in the JSON schema."""
-    for ours, theirs in (
+    """Convert the name of an OpenAPI definition to its protobuf message name."""
+    for old_prefix, new_prefix in (
         ("io.k8s.apiextensions-apiserver.", "k8s.io.apiextensions_apiserver."),
         ("io.k8s.kube-aggregator.", "k8s.io.kube_aggregator."),
         ("io.k8s.", "k8s.io."),
     ):
-        if schema.startswith(ours):
-            return theirs + schema.removeprefix(ours)
+        if schema.startswith(old_prefix):
+            return new_prefix + schema.removeprefix(old_prefix)
     return schema
 
 
@@ -138,7 +138,7 @@ def has_message(name: str) -> bool:
 
 
 def message(name: str) -> Layout:
-    """The layout of a message, with ``encode`` and ``decode``. Raises KeyError when the table has none."""
+    """Return the codec of a message, which has ``encode`` and ``decode``. Raise KeyError if the message is unknown."""
     if name not in _LAYOUTS:
         built = dict(_LAYOUTS)  # another thread must not see a layout before it is complete
         _build(name, built)
@@ -148,26 +148,27 @@ def message(name: str) -> Layout:
 
 def _json_name(owner: str, name: str, type_: str) -> tuple[str, bool]:
     """A field's JSON name, and whether JSON inlines its contents."""
-    known = definition(schema_name(owner))
-    if known is None or not known.fields or name in known.fields:
+    struct = definition(schema_name(owner))
+    if struct is None or not struct.fields or name in struct.fields:
         return name, False
-    spelled = _SPELLINGS.get(name, "")
-    if spelled in known.fields or spelled.startswith(("x-", "$")):
-        return spelled, False
+    json_name = _JSON_NAMES.get(name, "")
+    if json_name in struct.fields or json_name.startswith(("x-", "$")):
+        return json_name, False
     return name, "." in type_
 
 
 def _build(owner: str, built: dict[str, Layout]) -> Layout:
+    """Build the layout of the message ``owner``, and add it and the layouts of its nested messages to ``built``."""
     if owner in built:
         return built[owner]
     layout = built[owner] = Layout(is_proto2=True)
     short = owner.rpartition(".")[2]
     for number, declared, type_, label in sorted(_table()[owner]):
         name, is_inline = _json_name(owner, declared, type_)
-        if short in _LITERAL:
+        if short in _UNCONVERTED_MESSAGES:
             options = _type_options(type_, built) | {"keeps_zero": True, "convert": (None, None)}
         elif label == "map":
-            options = _map_options(type_[4:-1].partition(",")[2], built)
+            options = _map_options(type_[4:-1].partition(",")[2], built)  # the V of "map<K,V>"
         else:
             keeps_zero = _keeps_zero(schema_name(owner), name, type_)
             options = _type_options(type_, built) | {"keeps_zero": keeps_zero, "is_inline": is_inline and label == "optional"}
@@ -179,7 +180,7 @@ def _keeps_zero(owner: str, name: str, type_: str) -> bool:
     """Whether a zero on the wire is kept: in a pointer field, or in a number or boolean without ``omitempty``."""
     if type_ in ("int32", "int64", "bool", "double"):
         return name not in omitted_zeros(owner)
-    return name in text_pointers(owner) or is_pointer(owner, name)  # an inlined struct has no definition
+    return name in string_pointers(owner) or is_pointer(owner, name)  # an inlined struct has no definition
 
 
 def _type_options(type_: str, built: dict[str, Layout]) -> dict[str, Any]:

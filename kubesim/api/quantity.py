@@ -12,7 +12,7 @@ from typing import NamedTuple
 BINARY, DECIMAL, EXPONENT = "BinarySI", "DecimalSI", "DecimalExponent"
 NANO = 10**9
 VALUE_MAX = 2**63 - 1  # a parsed magnitude beyond it is cut off (upstream's maxAllowed)
-_TEXTS_MAX = 65536
+_CACHE_SIZE = 65536
 
 FORMAT_WRONG = "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 SUFFIX_WRONG = "unable to parse quantity's suffix"
@@ -33,12 +33,12 @@ class Quantity(NamedTuple):
     format: str
 
 
-def _ceil(number: int, divisor: int) -> int:
-    """Divide, rounding away from zero: what upstream's ScaledValue and parser do."""
+def _divide_up(number: int, divisor: int) -> int:
+    """Divide, rounding away from zero, as upstream's ScaledValue and parser do."""
     return -(-number // divisor) if number >= 0 else number // divisor
 
 
-def _interpret(suffix: str) -> tuple[int, int, str] | None:
+def _parse_suffix(suffix: str) -> tuple[int, int, str] | None:
     """(base, exponent, format) of a suffix, or None when there is no such suffix."""
     if suffix in _DECIMAL_EXPONENTS:
         return 10, _DECIMAL_EXPONENTS[suffix], DECIMAL
@@ -48,7 +48,7 @@ def _interpret(suffix: str) -> tuple[int, int, str] | None:
     return (10, int(match[1]), EXPONENT) if match and len(match[1]) < 10 else None
 
 
-@lru_cache(_TEXTS_MAX)
+@lru_cache(_CACHE_SIZE)
 def parse(text: str) -> Quantity:
     """Parse a quantity.
 
@@ -64,28 +64,28 @@ def parse(text: str) -> Quantity:
         raise ValueError(FORMAT_WRONG)
     sign, whole, fraction, letters, number = match.groups()
     whole, fraction = whole.lstrip("0"), fraction or ""
-    interpreted = _interpret(letters + number)
+    interpreted = _parse_suffix(letters + number)
     if interpreted is None:
         raise ValueError(SUFFIX_WRONG)
     base, exponent, format_ = interpreted
     digits, scale = int(whole + fraction or "0"), len(fraction)
     if base == 2:
-        nanos = _ceil((digits << exponent) * NANO, 10**scale)
+        nanos = _divide_up((digits << exponent) * NANO, 10**scale)
     else:
-        nanos = _shifted(digits, exponent - scale + 9)
+        nanos = _times_power_of_ten(digits, exponent - scale + 9)
     nanos = min(nanos, VALUE_MAX * NANO)
     if format_ == BINARY and 0 < nanos < NANO:
         format_ = DECIMAL
     return Quantity(-nanos if sign == "-" else nanos, format_)
 
 
-def _shifted(digits: int, shift: int) -> int:
+def _times_power_of_ten(digits: int, shift: int) -> int:
     """digits * 10^shift, rounded up. Extreme shifts are short-circuited."""
     if not digits:
         return 0
     if shift >= 0:
         return digits * 10**shift if shift < 40 else VALUE_MAX * NANO
-    return _ceil(digits, 10**-shift) if -shift < len(str(digits)) + 1 else 1
+    return _divide_up(digits, 10**-shift) if -shift < len(str(digits)) + 1 else 1
 
 
 def is_quantity(text: object) -> bool:
@@ -98,7 +98,7 @@ def is_quantity(text: object) -> bool:
 
 
 def as_text(value: object) -> str:
-    """The text of a JSON value that stands for a quantity: a string, or a number.
+    """Return a JSON string or number as the text of a quantity.
 
     Raises:
         ValueError: for any other type, with upstream's message.
@@ -110,16 +110,16 @@ def as_text(value: object) -> str:
     raise ValueError(FORMAT_WRONG)
 
 
-@lru_cache(_TEXTS_MAX)
+@lru_cache(_CACHE_SIZE)
 def value(text: str) -> int:
-    """The amount in whole units, rounded up (away from zero): bytes of "1Gi", 1 of "100m"."""
-    return _ceil(parse(text).nanos, NANO)
+    """Return the amount in whole units, rounded away from zero: 1073741824 for "1Gi", 1 for "100m"."""
+    return _divide_up(parse(text).nanos, NANO)
 
 
-@lru_cache(_TEXTS_MAX)
+@lru_cache(_CACHE_SIZE)
 def milli_value(text: str) -> int:
-    """The amount in thousandths, rounded up (away from zero): 100 of "100m", 2000 of "2"."""
-    return _ceil(parse(text).nanos, NANO // 1000)
+    """Return the amount in thousandths, rounded away from zero: 100 for "100m", 2000 for "2"."""
+    return _divide_up(parse(text).nanos, NANO // 1000)
 
 
 def compare(left: str, right: str) -> int:
@@ -140,9 +140,9 @@ def subtract(left: str, right: str) -> str:
     return format_quantity(a.nanos - b.nanos, a.format if a.nanos else b.format)
 
 
-@lru_cache(_TEXTS_MAX)
+@lru_cache(_CACHE_SIZE)
 def canonical(text: str) -> str:
-    """The one way upstream writes this amount in this format.
+    """Return upstream's canonical text for a quantity.
 
     Example:
         >>> canonical("0.5"), canonical("1024Mi"), canonical("1000k"), canonical("1e3")
@@ -152,7 +152,7 @@ def canonical(text: str) -> str:
 
 
 def format_quantity(nanos: int, format_: str) -> str:
-    """Write an amount with the largest suffix that leaves a whole number; BINARY below 1024 or with a fraction is written decimally."""
+    """Format an amount with the largest suffix that leaves an integer. A BINARY amount below 1024 or with a fraction is decimal."""
     if nanos == 0:
         return "0"
     if format_ == BINARY and abs(nanos) >= 1024 * NANO and nanos % NANO == 0:
@@ -174,10 +174,10 @@ def format_quantity(nanos: int, format_: str) -> str:
 
 
 def from_milli(amount: int, format_: str = DECIMAL) -> str:
-    """The text of a number of thousandths: "250m" of 250."""
+    """Format a number of thousandths as a quantity: 250 becomes "250m"."""
     return format_quantity(amount * (NANO // 1000), format_)
 
 
 def from_value(amount: int, format_: str = DECIMAL) -> str:
-    """The text of a whole number: "1Gi" of 1073741824 in BINARY."""
+    """Format a whole number as a quantity: 1073741824 becomes "1Gi" in the format BINARY."""
     return format_quantity(amount * NANO, format_)

@@ -1,11 +1,11 @@
 """A Pod's effective requests and limits, and its QoS class.
 
 Upstream: component-helpers/resource/helpers.go and pkg/apis/core/v1/helper/qos. Amounts are integers: cpu in millicores, every
-other resource in its unit (bytes, devices), both rounded up. Used by the scheduler, the kubelet and admission; remembered by the
-identity of the containers, which a bound Pod still shares with its template.
+other resource in its unit (bytes, devices), both rounded up. The scheduler, the kubelet and admission use these functions. Results are
+cached by the identity of the ``containers`` list, which all Pods of one template share.
 
-    sum      = containers + sidecars (init containers that restart always)
-    peak     = max over init containers i of: own request + sidecars before i   (a sidecar: sidecars up to and including it)
+    sum      = containers + sidecars (init containers with restartPolicy: Always)
+    peak     = max over init containers i of (request of i + sidecars that start before i)
     requests = max(sum, peak) per resource; then pod-level requests replace cpu, memory, hugepages; then overhead is added
 """
 
@@ -64,30 +64,30 @@ def _add(total: Amounts, more: Mapping[str, int]) -> None:
         total[name] = total.get(name, 0) + amount
 
 
-def _raise_to(total: Amounts, other: Mapping[str, int]) -> None:
+def _maximize(total: Amounts, other: Mapping[str, int]) -> None:
     for name, amount in other.items():
         if amount > total.get(name, 0) or name not in total:
             total[name] = amount
 
 
 def effective(spec: Object, of_container: Callable[[Object], Amounts]) -> Amounts:
-    """The maximum of the running sum and the init peak."""
+    """Return ``max(sum, peak)`` per resource, as the module docstring defines it. ``of_container`` gives one container's amounts."""
     total: Amounts = {}
     for container in spec.get("containers") or ():
         _add(total, of_container(container))
     sidecars: Amounts = {}
     peak: Amounts = {}
     for container in spec.get("initContainers") or ():
-        own = of_container(container)
+        amounts = of_container(container)
         if container.get("restartPolicy") == "Always":
-            _add(total, own)
-            _add(sidecars, own)
-            _raise_to(peak, sidecars)
+            _add(total, amounts)
+            _add(sidecars, amounts)
+            _maximize(peak, sidecars)
         else:
-            with_sidecars = dict(own)
+            with_sidecars = dict(amounts)
             _add(with_sidecars, sidecars)
-            _raise_to(peak, with_sidecars)
-    _raise_to(total, peak)
+            _maximize(peak, with_sidecars)
+    _maximize(total, peak)
     return total
 
 
@@ -99,7 +99,7 @@ def _container_limits(container: Object) -> Amounts:
     return amounts_of((container.get("resources") or {}).get("limits"))
 
 
-def _container_scored(container: Object) -> Amounts:
+def _container_scored_requests(container: Object) -> Amounts:
     requests = _container_requests(container)
     requests.setdefault(CPU, CPU_DEFAULT_MILLICORES)
     requests.setdefault(MEMORY, MEMORY_DEFAULT_BYTES)
@@ -116,34 +116,34 @@ def _with_pod_level(spec: Object, total: Amounts, which: str) -> Amounts:
 def container_requests(spec: Object, part: str = "requests") -> dict[str, str]:
     """The total requests of a Pod's containers as quantities, by the rule of ``effective`` (AggregateContainerRequests).
 
-    With the part "limits", the total limits.
+    With ``part="limits"``, return the total limits instead.
     """
     total: dict[str, str] = {}
     sidecars: dict[str, str] = {}
     peak: dict[str, str] = {}
     for container in spec.get("containers") or ():
-        _add_texts(total, _part_of(container, part))
+        _add_quantities(total, _quantities_of(container, part))
     for container in spec.get("initContainers") or ():
-        own = dict(_part_of(container, part))
-        _add_texts(own, sidecars)
+        with_sidecars = dict(_quantities_of(container, part))
+        _add_quantities(with_sidecars, sidecars)
         if container.get("restartPolicy") == "Always":
-            _add_texts(total, _part_of(container, part))
-            sidecars = own
-        _raise_texts(peak, own)
-    _raise_texts(total, peak)
+            _add_quantities(total, _quantities_of(container, part))
+            sidecars = with_sidecars
+        _maximize_quantities(peak, with_sidecars)
+    _maximize_quantities(total, peak)
     return total
 
 
-def _part_of(container: Object, part: str) -> Mapping[str, str]:
+def _quantities_of(container: Object, part: str) -> Mapping[str, str]:
     return (container.get("resources") or {}).get(part) or {}
 
 
-def _add_texts(total: dict[str, str], more: Mapping[str, str]) -> None:
+def _add_quantities(total: dict[str, str], more: Mapping[str, str]) -> None:
     for name, amount in more.items():
         total[name] = quantity.add(total[name], amount) if name in total else amount
 
 
-def _raise_texts(total: dict[str, str], other: Mapping[str, str]) -> None:
+def _maximize_quantities(total: dict[str, str], other: Mapping[str, str]) -> None:
     for name, amount in other.items():
         if name not in total or quantity.compare(amount, total[name]) > 0:
             total[name] = amount
@@ -164,13 +164,17 @@ def _compute_limits(spec: Object) -> Amounts:
 
 
 def _compute_scored(spec: Object) -> Amounts:
-    total = effective(spec, _container_scored)
+    total = effective(spec, _container_scored_requests)
     _add(total, amounts_of(spec.get("overhead")))
     return total
 
 
 class _SpecMemo:
-    """Cache a function of a spec's resource fields by the identity of those fields."""
+    """Cache a function of a Pod spec's resource fields by the identity of those fields.
+
+    An entry is (containers, initContainers, resources, overhead, result). It keeps ``containers`` alive, so the id in its key is not
+    reused.
+    """
 
     __slots__ = ("_entries", "_function")
 
@@ -216,9 +220,9 @@ def pod_scored_requests(spec: Object) -> Mapping[str, int]:
 
 def qos_class(spec: Object) -> str:
     """Guaranteed, Burstable or BestEffort (ComputePodQOS): only cpu and memory above zero count."""
-    level = spec.get("resources") or {}
-    if level.get("requests") or level.get("limits"):
-        return _qos([level])
+    pod_resources = spec.get("resources") or {}
+    if pod_resources.get("requests") or pod_resources.get("limits"):
+        return _qos([pod_resources])
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     return _qos([container.get("resources") or {} for container in containers])
 
@@ -231,8 +235,11 @@ def _qos(all_resources: Iterable[Object]) -> str:
         for name in (CPU, MEMORY):
             request = max(amount_of(name, requests[name]), 0) if name in requests else 0
             limit = max(amount_of(name, limits[name]), 0) if name in limits else 0
-            has_any, has_all_limits = has_any or request + limit > 0, has_all_limits and limit > 0
+            has_any = has_any or request + limit > 0
+            has_all_limits = has_all_limits and limit > 0
             if has_any and not has_all_limits:
                 return BURSTABLE
             surplus[name] += limit - request
-    return BEST_EFFORT if not has_any else BURSTABLE if any(surplus.values()) else GUARANTEED
+    if not has_any:
+        return BEST_EFFORT
+    return BURSTABLE if any(surplus.values()) else GUARANTEED

@@ -1,7 +1,9 @@
-"""The schemas of the built-in kinds, and checking and pruning of manifests against them.
+"""The OpenAPI schemas of the built-in kinds, and functions that type-check (``check``) and normalize (``clean``) manifests against them.
 
-The data is upstream's published OpenAPI schema of v1.36, made compact by tools/make_schema.py and loaded at the first use. It knows
-types, list map keys and patch strategies; it does not know which values are allowed (that is a kind's ``validate``).
+The data is upstream's published schema of v1.36, compacted by tools/make_schema.py and loaded on first use. A *definition* is one named
+type in it. The schema has types, list map keys and patch strategies. Which values are allowed is checked by each kind's ``validate``.
+
+A field's type is written as a one-character code:
 
 ====  ==========================================================
 code  type of a field
@@ -30,14 +32,14 @@ import orjson
 from kubesim._core.support.canonical import CanonicalForm
 from kubesim.api import field, quantity
 from kubesim.api.errors import ApiError, bad_request
-from kubesim.api.pointers import omitted_zeros, text_pointers
+from kubesim.api.pointers import omitted_zeros, string_pointers
 from kubesim.kernel.time import SECOND, SECOND_MAX, SECOND_MIN, format_micro_time, format_time, parse_time
 from kubesim.types import Object
 
 DATA = "schema-v1.36.json.gz"
 DESCRIPTIONS = "descriptions-v1.36.json.gz"
 PROBLEMS_MAX = 100
-_INTEGERS = {"i": 2**31, "l": 2**63}
+_INTEGER_BOUNDS = {"i": 2**31, "l": 2**63}  # exclusive upper bounds
 _ZERO = {"s": "", "y": "", "i": 0, "l": 0, "b": False, "n": 0, "q": "0", "x": 0}  # Go's zero values
 _GO_TYPES = {"s": "string", "i": "int32", "l": "int64", "b": "bool", "n": "float64", "y": "[]uint8", "o": "map[string]interface {}"}
 _GO_TYPES |= {"t": "string", "u": "string", "x": "int32"}  # the types that their custom unmarshallers decode into
@@ -60,31 +62,31 @@ _EXPECTED = {
 
 
 class Field(NamedTuple):
-    """A field: the code of its type, what it is a list or map of or refers to, and how patches treat it."""
+    """The type of a field, and how patches and server-side apply merge it."""
 
     code: str  # one of the table above; "@" for a definition, "a" for a list, "m" for a map
-    item: "Field | None" = None  # of "a" and "m"
-    ref: str = ""  # of "@"
+    item: "Field | None" = None  # for "a" and "m": the type of the items or values
+    ref: str = ""  # for "@": the name of the definition
     list_type: str = ""  # "map", "set", "atomic" or ""
     list_keys: tuple[str, ...] = ()
     map_type: str = ""  # "atomic" or ""
-    patch_strategies: tuple[str, ...] = ()  # of "merge", "replace", "retainKeys"
+    patch_strategies: tuple[str, ...] = ()  # any of "merge", "replace" and "retainKeys"
     merge_key: str = ""
     is_custom: bool = False  # in a custom resource, a wrong type is not a decoding error
-    key_defaults: tuple[tuple[str, Any], ...] = ()  # of the ``list_keys`` of a custom resource
+    key_defaults: tuple[tuple[str, Any], ...] = ()  # (key, default value) for the ``list_keys`` of a custom resource
 
 
 class Definition(NamedTuple):
-    """A type with named fields. ``fields`` is empty for a free-form object, whose ``code`` tells its type."""
+    """A named type in the schema. A type that is not a struct has no ``fields``, and ``code`` gives its type."""
 
     name: str
     fields: dict[str, Field]
     required: tuple[str, ...]
     code: str
     map_type: str
-    is_custom: bool = False  # a custom resource: checks field names, but not types
-    is_open: bool = False  # fields that it does not name are kept
-    is_below_open: bool = False  # server-side apply accepts such fields, which are then pruned
+    is_custom: bool = False  # part of a custom resource: ``check`` reports unknown fields, but not wrong types
+    is_open: bool = False  # unknown fields are kept (x-kubernetes-preserve-unknown-fields)
+    is_below_open: bool = False  # an ancestor is open: server-side apply accepts unknown fields, which are then pruned
 
 
 class Problem(NamedTuple):
@@ -98,36 +100,36 @@ class Problem(NamedTuple):
     value: Any
     expected: str
     message: str
-    at: Field = Field("*")  # what should be there
+    at: Field = Field("*")  # the expected type
 
     def __str__(self) -> str:
-        """Say it in one sentence: path, value, expectation."""
+        """Return a one-line message. For a wrong type it has the path, the value and what was expected."""
         if self.kind == "type":
-            return f"{self.path}: {_shown(self.value)}: expected {self.expected}"
+            return f"{self.path}: {_short_repr(self.value)}: expected {self.expected}"
         return self.message
 
 
-def _shown(value: Any) -> str:
+def _short_repr(value: Any) -> str:
     text = field.show(value)
     return text if len(text) <= 100 else text[:97] + "..."
 
 
 @cache
-def _raw() -> dict[str, Any]:
+def _compact_schema() -> dict[str, Any]:
     raw: dict[str, Any] = orjson.loads(gzip.decompress(get_data("kubesim.api.data", DATA) or b""))
     return raw
 
 
-def _type(compact: Any) -> Field:
+def _parse_type(compact: Any) -> Field:
     if isinstance(compact, list):
-        return Field(compact[0], _type(compact[1]))
+        return Field(compact[0], _parse_type(compact[1]))
     return Field("@", ref=compact[1:]) if compact[0] == "@" else Field(compact)
 
 
-def _field(compact: Any) -> Field:
+def _parse_field(compact: Any) -> Field:
     if not isinstance(compact, dict):
-        return _type(compact)
-    return _type(compact["type"])._replace(
+        return _parse_type(compact)
+    return _parse_type(compact["type"])._replace(
         list_type=compact.get("list", ""),
         list_keys=tuple(compact.get("keys", ())),
         map_type=compact.get("map", ""),
@@ -146,51 +148,52 @@ def learn(custom: Definition) -> None:
 
 def definition(name: str) -> Definition | None:
     """The definition of this name ("io.k8s.api.core.v1.Pod"), or None when the schema has none."""
-    return _CUSTOM[name] if name in _CUSTOM else _published(name)
+    return _CUSTOM[name] if name in _CUSTOM else _builtin_definition(name)
 
 
 @cache
-def _published(name: str) -> Definition | None:
-    raw = _raw().get(name)
+def _builtin_definition(name: str) -> Definition | None:
+    raw = _compact_schema().get(name)
     if raw is None:
         return None
-    fields = {intern(key): _field(compact) for key, compact in raw.get("fields", {}).items()}
+    fields = {intern(key): _parse_field(compact) for key, compact in raw.get("fields", {}).items()}
     return Definition(name, fields, tuple(raw.get("required", ())), raw.get("type", "@"), raw.get("map", ""))
 
 
-_is_canonical = CanonicalForm(_published, quantity.canonical).holds
+# A compiled fast path: whether a value is already valid and clean, so that ``check`` and ``clean`` can skip it.
+_is_canonical = CanonicalForm(_builtin_definition, quantity.canonical).holds
 
 
 def group_version_kind(name: str) -> tuple[str, str, str] | None:
-    """The type that a definition describes, or None when it is only a part of others."""
-    found = _raw().get(name, {}).get("gvk")
+    """Return the (group, version, kind) of a definition, or None if it is not a top-level kind."""
+    found = _compact_schema().get(name, {}).get("gvk")
     return tuple(found) if found else None
 
 
 @cache
-def _by_type() -> dict[tuple[str, str, str], str]:
-    return {tuple(raw["gvk"]): name for name, raw in _raw().items() if raw.get("gvk")}
+def _names_by_gvk() -> dict[tuple[str, str, str], str]:
+    return {tuple(raw["gvk"]): name for name, raw in _compact_schema().items() if raw.get("gvk")}
 
 
 def name_of(group: str, version: str, kind: str) -> str | None:
-    """The name of the definition that describes a type, or None when the schema has none."""
-    return _by_type().get((group, version, kind))
+    """Return the name of a kind's definition, or None if the schema has none."""
+    return _names_by_gvk().get((group, version, kind))
 
 
 def field_at(name: str, path: tuple[str, ...]) -> Field | None:
-    """The field at a path of names from a definition; lists are passed through. None when there is none."""
-    at: Field | None = Field("@", ref=name)
+    """Return the type at a path of field names in the definition ``name``, or None. The path has no elements for list indices."""
+    field_type: Field | None = Field("@", ref=name)
     for step in path:
-        while at is not None and at.code == "a":
-            at = at.item
-        if at is None or at.code not in "@m":
+        while field_type is not None and field_type.code == "a":
+            field_type = field_type.item
+        if field_type is None or field_type.code not in "@m":
             return None
-        if at.code == "m":
-            at = at.item
+        if field_type.code == "m":
+            field_type = field_type.item
             continue
-        known = definition(at.ref)
-        at = known.fields.get(step) if known else None
-    return at
+        struct = definition(field_type.ref)
+        field_type = struct.fields.get(step) if struct else None
+    return field_type
 
 
 @cache
@@ -212,44 +215,44 @@ def _json_kind(value: Any) -> str:
     return "string" if isinstance(value, str) else "array" if isinstance(value, list) else "object"
 
 
-def go_type(at: Field) -> str:
-    """The type as upstream's decoder names it."""
-    if at.code == "@":
-        version, _, name = at.ref.rpartition(".")
+def go_type(field_type: Field) -> str:
+    """Return the name of a field's Go type, as it appears in upstream's decoding errors."""
+    if field_type.code == "@":
+        version, _, name = field_type.ref.rpartition(".")
         return f"{version.rpartition('.')[2]}.{name}"
-    if at.code in "am":
-        assert at.item is not None
-        return ("[]" if at.code == "a" else "map[string]") + go_type(at.item)
-    return _GO_TYPES.get(at.code, "interface {}")
+    if field_type.code in "am":
+        assert field_type.item is not None
+        return ("[]" if field_type.code == "a" else "map[string]") + go_type(field_type.item)
+    return _GO_TYPES.get(field_type.code, "interface {}")
 
 
-# A path as a linked list, formatted only on error: (parent, field name or key or index, definition of a field).
-_Place = tuple[Any, str | int, str] | None
+# A path as a linked list, formatted only on error: (parent, field name or key or index, the definition that has the field or "").
+_LinkedPath = tuple[Any, str | int, str] | None
 
 
-def _path(place: _Place) -> str:
-    if place is None:
+def _format_path(location: _LinkedPath) -> str:
+    if location is None:
         return ""
-    parent, step = _path(place[0]), place[1]
+    parent, step = _format_path(location[0]), location[1]
     return f"{parent}[{step}]" if isinstance(step, int) else f"{parent}.{step}" if parent else step
 
 
-def _go_location(place: _Place) -> str:
-    """How Go's decoder names a place: the innermost struct, and the field names without indices and keys."""
+def _go_location(location: _LinkedPath) -> str:
+    """Format a path as Go's JSON decoder does: the innermost struct, then the field names without indices and keys."""
     fields = []
-    while place is not None:
-        place, step, owner = place
+    while location is not None:
+        location, step, owner = location
         if owner:
             fields.append((str(step), owner.rpartition(".")[2]))
     return f"Go struct field {fields[0][1]}.{'.'.join(name for name, _ in reversed(fields))}" if fields else "Go value"
 
 
-def _mistyped(value: Any, at: Field, place: _Place) -> Problem:
+def _type_problem(value: Any, field_type: Field, location: _LinkedPath) -> Problem:
     kind = _json_kind(value)
-    if kind == "number" and (at.code in _INTEGERS or at.code == "x"):
+    if kind == "number" and (field_type.code in _INTEGER_BOUNDS or field_type.code == "x"):
         kind = f"number {value}"
-    message = f"json: cannot unmarshal {kind} into {_go_location(place)} of type {go_type(at)}"
-    return Problem(_path(place), "type", value, _EXPECTED[at.code], message, at)
+    message = f"json: cannot unmarshal {kind} into {_go_location(location)} of type {go_type(field_type)}"
+    return Problem(_format_path(location), "type", value, _EXPECTED[field_type.code], message, field_type)
 
 
 def canonical_time(text: str, code: str) -> str | None:
@@ -258,11 +261,13 @@ def canonical_time(text: str, code: str) -> str | None:
     if not SECOND_MIN <= time_ns // SECOND <= SECOND_MAX:
         raise ValueError(f"time {text!r} is outside the years 0001 to 9999")
     canonical = format_time(time_ns) if code == "t" else format_micro_time(time_ns)
-    return None if time_ns // SECOND == SECOND_MIN else text if canonical == text else canonical
+    if time_ns // SECOND == SECOND_MIN:
+        return None
+    return text if canonical == text else canonical  # the same object if nothing changed
 
 
-def _scalar_message(value: Any, code: str) -> str:
-    """Why a string is not a quantity, a time or base64; empty when it is, or when another rule decides."""
+def _scalar_parse_error(value: Any, code: str) -> str:
+    """Return the parse error of an invalid quantity, time or base64 string. Return "" for valid values and other types."""
     if code == "q":
         try:
             quantity.parse(quantity.as_text(value))
@@ -275,27 +280,29 @@ def _scalar_message(value: Any, code: str) -> str:
             layout = "2006-01-02T15:04:05Z07:00" if code == "t" else "2006-01-02T15:04:05.000000Z07:00"
             return f'parsing time "{value}" as "{layout}": cannot parse "{value}" as "2006"'
     elif code == "y" and isinstance(value, str):
-        return _base64_message(value)
+        return _base64_error(value)
     return ""
 
 
-def _base64_message(text: str) -> str:
+def _base64_error(text: str) -> str:
     """Go's base64 error, which gives the offset of the first invalid byte."""
     packed = text.replace("\n", "").replace("\r", "")
     try:
         base64.b64decode(packed, validate=True)
     except ValueError:
         match = re.match(r"[A-Za-z0-9+/]*", packed)
-        good = match.end() if match else 0
-        return f"illegal base64 data at input byte {good if good < len(packed.rstrip('=')) else good - good % 4}"
+        valid_length = match.end() if match else 0
+        # If every character is valid, the error is in the last group of four.
+        offset = valid_length if valid_length < len(packed.rstrip("=")) else valid_length - valid_length % 4
+        return f"illegal base64 data at input byte {offset}"
     return ""
 
 
-def _fits(value: Any, code: str) -> bool:
-    """Whether a value has the JSON type that a scalar code asks for."""
-    if code in _INTEGERS:
+def _has_json_type(value: Any, code: str) -> bool:
+    """Whether a value has the JSON type that a scalar type code requires."""
+    if code in _INTEGER_BOUNDS:
         whole = isinstance(value, int) and not isinstance(value, bool)
-        return whole and -_INTEGERS[code] <= value < _INTEGERS[code]
+        return whole and -_INTEGER_BOUNDS[code] <= value < _INTEGER_BOUNDS[code]
     if code in "styu":
         return isinstance(value, str)
     if code == "y":
@@ -305,61 +312,61 @@ def _fits(value: Any, code: str) -> bool:
     if code == "n":
         return isinstance(value, (int, float)) and not isinstance(value, bool)
     if code == "x":
-        return isinstance(value, str) or _fits(value, "i")
+        return isinstance(value, str) or _has_json_type(value, "i")
     return code != "o" or isinstance(value, dict)
 
 
-def _problems(value: Any, at: Field, place: _Place) -> Iterator[Problem]:
-    """Depth first, in the order of the manifest. Null is fine everywhere: it means that the field is not there."""
-    if value is None or at.code == "*" or (at.is_custom and at.code not in "am"):
+def _problems(value: Any, field_type: Field, location: _LinkedPath) -> Iterator[Problem]:
+    """Yield the problems of a value, depth first and in manifest order. Null is always accepted, and means an absent field."""
+    if value is None or field_type.code == "*" or (field_type.is_custom and field_type.code not in "am"):
         return
-    if at.code == "@":
-        if not _is_canonical(value, at):
-            yield from _definition_problems(value, at, place)
-    elif at.code == "a":
-        assert at.item is not None
+    if field_type.code == "@":
+        if not _is_canonical(value, field_type):
+            yield from _definition_problems(value, field_type, location)
+    elif field_type.code == "a":
+        assert field_type.item is not None
         if not isinstance(value, list):
-            if not at.is_custom:
-                yield _mistyped(value, at, place)
+            if not field_type.is_custom:
+                yield _type_problem(value, field_type, location)
             return
         for index, item in enumerate(value):
-            yield from _problems(item, at.item, (place, index, ""))
-    elif at.code == "m":
-        assert at.item is not None
+            yield from _problems(item, field_type.item, (location, index, ""))
+    elif field_type.code == "m":
+        assert field_type.item is not None
         if not isinstance(value, dict):
-            if not at.is_custom:
-                yield _mistyped(value, at, place)
+            if not field_type.is_custom:
+                yield _type_problem(value, field_type, location)
             return
         for key, item in value.items():
-            yield from _problems(item, at.item, (place, str(key), ""))
-    elif at.code == "q":
-        if message := _scalar_message(value, "q"):
-            yield Problem(_path(place), "type", value, _EXPECTED["q"], message, at)
-    elif not _fits(value, at.code):
-        yield _mistyped(value, at, place)
-    elif message := _scalar_message(value, at.code):
-        yield Problem(_path(place), "type", value, _EXPECTED[at.code], message, at)
+            yield from _problems(item, field_type.item, (location, str(key), ""))
+    elif field_type.code == "q":
+        if message := _scalar_parse_error(value, "q"):
+            yield Problem(_format_path(location), "type", value, _EXPECTED["q"], message, field_type)
+    elif not _has_json_type(value, field_type.code):
+        yield _type_problem(value, field_type, location)
+    elif message := _scalar_parse_error(value, field_type.code):
+        yield Problem(_format_path(location), "type", value, _EXPECTED[field_type.code], message, field_type)
 
 
-def _definition_problems(value: Any, at: Field, place: _Place) -> Iterator[Problem]:
-    known = definition(at.ref)
-    if known is None:
+def _definition_problems(value: Any, field_type: Field, location: _LinkedPath) -> Iterator[Problem]:
+    struct = definition(field_type.ref)
+    if struct is None:
         return
-    if not known.fields and not known.is_custom:
-        if known.code != "@":
-            yield from _problems(value, Field(known.code), place)
+    if not struct.fields and not struct.is_custom:
+        if struct.code != "@":
+            yield from _problems(value, Field(struct.code), location)
         return
     if not isinstance(value, dict):
-        if not known.is_custom:
-            yield _mistyped(value, at, place)
+        if not struct.is_custom:
+            yield _type_problem(value, field_type, location)
         return
     for name, item in value.items():
-        child = (place, str(name), at.ref)
-        inner = known.fields.get(name)
+        child = (location, str(name), field_type.ref)
+        inner = struct.fields.get(name)
         if inner is None:
-            if known.is_open:
+            if struct.is_open:
                 continue
-            yield Problem(_path(child), "unknown", item, "a known field", f'unknown field "{_path(child)}"')
+            yield Problem(_format_path(child), "unknown", item, "a known field", f'unknown field "{_format_path(child)}"')
         elif inner.code != "s" or type(item) is not str:
             yield from _problems(item, inner, child)
 
@@ -378,7 +385,7 @@ def check(obj: Any, name: str) -> list[Problem]:
 
 
 def decode_error(kind: str, version: str, problems: list[Problem]) -> ApiError | None:
-    """The 400 of a server that decodes strictly: the first wrong type, or else all unknown and duplicate fields; None if none."""
+    """Return the 400 that strict decoding gives: for the first wrong type, or else for all unknown and duplicate fields; or None."""
     head = f'{kind} in version "{version}" cannot be handled as a {kind}: '
     for problem in problems:
         if problem.kind == "type":
@@ -388,84 +395,88 @@ def decode_error(kind: str, version: str, problems: list[Problem]) -> ApiError |
 
 
 def clean(obj: Object, name: str) -> Object:
-    """A manifest as the apiserver decodes it: without unknown fields, nulls or empty lists, and with canonical quantities and times.
+    """Return a manifest as the apiserver decodes it: without unknown fields, nulls or empty lists, and with canonical quantities and times.
 
-    The object itself when there is nothing to change; its types must be right (see ``check``).
+    Return the same object if nothing changes. The types of its values must be correct (see ``check``).
     """
     cleaned: Object = _clean(obj, Field("@", ref=name))
     return cleaned
 
 
-def _is_nothing(value: Any, at: Field, name: str, owner: Definition) -> bool:
+def _is_omitted(value: Any, field_type: Field, name: str, owner: Definition) -> bool:
     """Whether a field disappears when Go decodes and stores it: null, or a zero value with ``omitempty``."""
     if value is None:
         return True
-    if at.code in "ilb":
+    if field_type.code in "ilb":
         return name in omitted_zeros(owner.name)
-    if value == "" and at.code == "s":  # empty bytes are stored, though not served: protobuf tells them from nil
-        return name not in owner.required and name not in text_pointers(owner.name)
-    return at.code in "am" and not value and isinstance(value, (list, dict)) and name != "managedFields"  # [] resets managedFields
+    if value == "" and field_type.code == "s":  # not for empty bytes: protobuf distinguishes them from nil, so they are stored
+        return name not in owner.required and name not in string_pointers(owner.name)
+    return field_type.code in "am" and not value and isinstance(value, (list, dict)) and name != "managedFields"  # [] resets managedFields
 
 
-def _clean(value: Any, at: Field) -> Any:
-    if at.code == "s":
+def _clean(value: Any, field_type: Field) -> Any:
+    if field_type.code == "s":
         return value
-    if at.code in "tu":
-        return canonical_time(value, at.code)
-    if at.code == "q":
+    if field_type.code in "tu":
+        return canonical_time(value, field_type.code)
+    if field_type.code == "q":
         text = quantity.as_text(value)
         canonical = quantity.canonical(text)
         return value if canonical == value else canonical
-    if at.code == "a" and at.item is not None:
-        if not isinstance(value, list) or (at.item.code not in "@amq" and None not in value):
+    if field_type.code == "a" and field_type.item is not None:
+        if not isinstance(value, list) or (field_type.item.code not in "@amq" and None not in value):
             return value
-        items = [_element(item, at.item) for item in value]
+        items = [_clean_element(item, field_type.item) for item in value]
         return value if all(map(is_, items, value)) else items
-    if at.code == "m" and at.item is not None:
+    if field_type.code == "m" and field_type.item is not None:
         if not isinstance(value, dict):
             return value
-        inner = at.item
-        return _same_or({key: _element(item, inner) for key, item in value.items()}, value)
-    if at.code != "@" or _is_canonical(value, at):
+        inner = field_type.item
+        return _reuse_if_unchanged({key: _clean_element(item, inner) for key, item in value.items()}, value)
+    if field_type.code != "@" or _is_canonical(value, field_type):
         return value
-    known = definition(at.ref)
-    if known is not None and known.is_custom:
-        return _clean_custom(value, known)
-    if known is None or not known.fields:
+    struct = definition(field_type.ref)
+    if struct is not None and struct.is_custom:
+        return _clean_custom(value, struct)
+    if struct is None or not struct.fields:
         return value
-    fields = known.fields
+    fields = struct.fields
     kept = {
         key: _clean(item, fields[key])
         for key, item in value.items()
-        if key in fields and (item or not _is_nothing(item, fields[key], key, known))
+        if key in fields and (item or not _is_omitted(item, fields[key], key, struct))
     }
-    return _same_or(kept, value)
+    return _reuse_if_unchanged(kept, value)
 
 
-def _element(value: Any, at: Field) -> Any:
+def _clean_element(value: Any, field_type: Field) -> Any:
     """Clean an element of a list or map. A null element becomes Go's zero value."""
-    known = definition(at.ref) if at.code == "@" else None
-    if known is not None and known.fields and not known.is_custom:
-        return _with_required_strings(_clean(value or {}, at), known)
-    return _clean(value, at) if value is not None else _ZERO.get(at.code if known is None else known.code)
+    struct = definition(field_type.ref) if field_type.code == "@" else None
+    if struct is not None and struct.fields and not struct.is_custom:
+        return _with_required_strings(_clean(value or {}, field_type), struct)
+    return _clean(value, field_type) if value is not None else _ZERO.get(field_type.code if struct is None else struct.code)
 
 
-def _with_required_strings(item: Object, known: Definition) -> Object:
-    """Validation lets some "required" strings be absent, such as a condition's type. Components read them, and in Go they are ""."""
-    for name in known.required:
-        if name not in item and known.fields[name].code == "s" and name not in text_pointers(known.name):
+def _with_required_strings(item: Object, struct: Definition) -> Object:
+    """Set missing "required" strings to "", as Go's decoding does.
+
+    Validation lets some of them be absent, such as a condition's type, but components read them without checking.
+    """
+    for name in struct.required:
+        if name not in item and struct.fields[name].code == "s" and name not in string_pointers(struct.name):
             item = {**item, name: ""}
     return item
 
 
-def _clean_custom(value: Any, known: Definition) -> Any:
+def _clean_custom(value: Any, struct: Definition) -> Any:
     """Prune a custom resource. Declared fields are kept even if empty; nulls are handled by defaulting."""
     if not isinstance(value, dict):
         return value
-    fields = known.fields
-    kept = {key: _clean(item, fields[key]) if key in fields else item for key, item in value.items() if key in fields or known.is_open}
-    return _same_or(kept, value)
+    fields = struct.fields
+    kept = {key: _clean(item, fields[key]) if key in fields else item for key, item in value.items() if key in fields or struct.is_open}
+    return _reuse_if_unchanged(kept, value)
 
 
-def _same_or(new: Object, old: Object) -> Object:
+def _reuse_if_unchanged(new: Object, old: Object) -> Object:
+    """Return ``old`` if ``new`` has the identical values, so that unchanged dicts stay shared. Otherwise return ``new``."""
     return old if len(new) == len(old) and all(map(is_, new.values(), old.values())) else new

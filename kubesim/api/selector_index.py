@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 from kubesim.api.selectors import Labels, Selector
 
 Key = TypeVar("Key", bound=Hashable)
-Pair = tuple[str, str] | None  # a label that a selector demands; None if it demands none
+Pair = tuple[str, str] | None  # a (key, value) that a selector requires; None if it requires no exact value
 
 
 class SelectorIndex(Generic[Key]):
@@ -24,13 +24,13 @@ class SelectorIndex(Generic[Key]):
     (('web', 'all'), ('all',))
     """
 
-    __slots__ = ("_buckets", "_places", "_set_count", "selectors")
+    __slots__ = ("_buckets", "_locations", "_set_count", "selectors")
 
     def __init__(self) -> None:
         self.selectors: dict[Key, Selector] = {}
-        self._places: dict[Key, tuple[tuple[str | None, Pair, int], ...]] = {}
+        self._locations: dict[Key, tuple[tuple[str | None, Pair, int], ...]] = {}  # where each key is in ``_buckets``
         self._buckets: dict[str | None, dict[Pair, dict[int, Key]]] = {}  # by namespace (None: any), label pair and insertion number
-        self._set_count = 0
+        self._set_count = 0  # the last insertion number
 
     def set(self, key: Key, selector: Selector, namespaces: Collection[str] | None) -> None:
         """Add or replace the selector for a key, limited to some namespaces (None: all)."""
@@ -38,18 +38,18 @@ class SelectorIndex(Generic[Key]):
         self._set_count += 1
         self.selectors[key] = selector
         pairs: Sequence[Pair] = selector.pairs or (None,)
-        places = []
+        locations = []
         for namespace in (None,) if namespaces is None else namespaces:
             buckets = self._buckets.setdefault(namespace, {})
             pair = pairs[0] if pairs[0] not in buckets else min(pairs, key=lambda each: len(buckets.get(each, ())))
             buckets.setdefault(pair, {})[self._set_count] = key
-            places.append((namespace, pair, self._set_count))
-        self._places[key] = tuple(places)
+            locations.append((namespace, pair, self._set_count))
+        self._locations[key] = tuple(locations)
 
     def remove(self, key: Key) -> None:
-        """Forget a selector; an unknown key is ignored."""
+        """Remove the selector for a key. An unknown key is ignored."""
         self.selectors.pop(key, None)
-        for namespace, pair, number in self._places.pop(key, ()):
+        for namespace, pair, number in self._locations.pop(key, ()):
             buckets = self._buckets[namespace]
             del buckets[pair][number]
             if not buckets[pair]:

@@ -1,7 +1,7 @@
 """Label and field selectors, compiled once into a function of the labels.
 
-Upstream: apimachinery/pkg/labels/selector.go and pkg/fields/selector.go, their grammar and messages. ``LabelSelector`` objects
-(matchLabels, matchExpressions) are remembered by identity, selector strings by text.
+The grammar and error messages are those of apimachinery/pkg/labels/selector.go and pkg/fields/selector.go. Compiled ``LabelSelector``
+objects (matchLabels, matchExpressions) are cached by identity, and selector strings by value. A label selector string looks like this:
 
     app=web,tier!=db,env in (a,b),zone notin (x),gpu,!spot,size>3
 """
@@ -20,7 +20,7 @@ Matcher = Callable[[Labels], bool]
 IN, NOT_IN, EQUALS, DOUBLE_EQUALS, NOT_EQUALS = "in", "notin", "=", "==", "!="
 EXISTS, DOES_NOT_EXIST, GREATER, LESS = "exists", "!", "gt", "lt"
 _MEMO_MAX = 8192
-_BINARY = "in, notin, =, ==, !=, gt, lt"
+_BINARY_OPERATORS = "in, notin, =, ==, !=, gt, lt"
 _OPERATORS = {"In": IN, "NotIn": NOT_IN, "Exists": EXISTS, "DoesNotExist": DOES_NOT_EXIST, "Gt": GREATER, "Lt": LESS}
 _TOKEN = re.compile(r"\s*(==|=|!=|!|\(|\)|,|>|<|[^\s=!(),><]+)")
 _INTEGER = re.compile(r"[+-]?[0-9]+\Z", re.ASCII)
@@ -28,7 +28,7 @@ _SYMBOLS = frozenset(("==", "=", "!=", "!", "(", ")", ",", ">", "<"))
 
 
 class Requirement(NamedTuple):
-    """One term: ``values`` are sorted and without duplicates."""
+    """One term of a label selector. ``values`` are sorted and have no duplicates."""
 
     key: str
     operator: str
@@ -36,7 +36,10 @@ class Requirement(NamedTuple):
 
 
 class Selector:
-    """A compiled label selector: ``matches(labels)``; ``requirements`` None matches nothing, an empty one everything."""
+    """A compiled label selector. Call ``matches(labels)`` to test a set of labels.
+
+    If ``requirements`` is None, the selector matches nothing. If it is empty, the selector matches everything.
+    """
 
     __slots__ = ("matches", "requirements")
 
@@ -55,13 +58,13 @@ class Selector:
         return [(key, values[0]) for key, operator, values in self.requirements or () if _is_exact(operator, values)]
 
     def __str__(self) -> str:
-        return ",".join(_text(requirement) for requirement in self.requirements or ())
+        return ",".join(_format_requirement(requirement) for requirement in self.requirements or ())
 
     def __repr__(self) -> str:
         return f"<Selector {'(nothing)' if self.requirements is None else self}>"
 
 
-def _text(requirement: Requirement) -> str:
+def _format_requirement(requirement: Requirement) -> str:
     key, operator, values = requirement
     if operator == EXISTS:
         return key
@@ -91,7 +94,7 @@ def _compile(requirements: tuple[Requirement, ...] | None) -> Matcher:
             pairs.add((key, values[0]))
         else:
             rest.append(_matcher(requirement))
-    exact = _exact(tuple(sorted(pairs)))
+    exact = _exact_matcher(tuple(sorted(pairs)))
     if not rest:
         return exact
     if not pairs and len(rest) == 1:
@@ -100,10 +103,11 @@ def _compile(requirements: tuple[Requirement, ...] | None) -> Matcher:
 
 
 def _is_exact(operator: str, values: tuple[str, ...]) -> bool:
+    """Whether a requirement allows exactly one value for its label."""
     return operator in (EQUALS, DOUBLE_EQUALS) or (operator == IN and len(values) == 1)
 
 
-def _exact(pairs: tuple[tuple[str, str], ...]) -> Matcher:
+def _exact_matcher(pairs: tuple[tuple[str, str], ...]) -> Matcher:
     if not pairs:
         return _everything
     if len(pairs) == 1:
@@ -121,11 +125,11 @@ def _exact(pairs: tuple[tuple[str, str], ...]) -> Matcher:
 
 def _matcher(requirement: Requirement) -> Matcher:
     key, operator, values = requirement
-    chosen = frozenset(values)
+    value_set = frozenset(values)
     if operator == IN:
-        return lambda labels: labels.get(key) in chosen
+        return lambda labels: labels.get(key) in value_set
     if operator in (NOT_IN, NOT_EQUALS):
-        return lambda labels: key not in labels or labels[key] not in chosen
+        return lambda labels: key not in labels or labels[key] not in value_set
     if operator == EXISTS:
         return lambda labels: key in labels
     if operator == DOES_NOT_EXIST:
@@ -145,41 +149,41 @@ EVERYTHING = Selector(())
 NOTHING = Selector(None)
 
 
-def _joined(wrong: list[FieldError]) -> str:
-    texts = list(dict.fromkeys(f"{error.field}: {error.message}" for error in wrong))
+def _aggregate_message(errors: list[FieldError]) -> str:
+    texts = list(dict.fromkeys(f"{error.field}: {error.message}" for error in errors))
     return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
 
 
 def _requirement(key: str, operator: str, values: Iterable[str], path: str = "") -> Requirement:
-    """Check and make one term; upstream's NewRequirement.
+    """Validate and build one term, as upstream's NewRequirement does.
 
     Raises:
         ValueError: with upstream's message.
     """
     ordered = tuple(sorted(set(values)))
-    at = f"{path}.values" if path else "values"
-    wrong = [field.invalid(f"{path}.key" if path else "key", key, message) for message in names.check_qualified_name(key)]
+    values_path = f"{path}.values" if path else "values"
+    errors = [field.invalid(f"{path}.key" if path else "key", key, message) for message in names.check_qualified_name(key)]
     if operator in (IN, NOT_IN) and not ordered:
-        wrong.append(field.invalid(at, [], "for 'in', 'notin' operators, values set can't be empty"))
+        errors.append(field.invalid(values_path, [], "for 'in', 'notin' operators, values set can't be empty"))
     elif operator in (EXISTS, DOES_NOT_EXIST) and ordered:
-        wrong.append(field.invalid(at, list(ordered), "values set must be empty for exists and does not exist"))
+        errors.append(field.invalid(values_path, list(ordered), "values set must be empty for exists and does not exist"))
     elif operator in (GREATER, LESS):
         if len(ordered) != 1:
-            wrong.append(field.invalid(at, list(ordered), "for 'Gt', 'Lt' operators, exactly one value is required"))
-        wrong += [
-            field.invalid(f"{at}[{index}]", value, "for 'Gt', 'Lt' operators, the value must be an integer")
+            errors.append(field.invalid(values_path, list(ordered), "for 'Gt', 'Lt' operators, exactly one value is required"))
+        errors += [
+            field.invalid(f"{values_path}[{index}]", value, "for 'Gt', 'Lt' operators, the value must be an integer")
             for index, value in enumerate(ordered)
             if not _is_integer(value)
         ]
     for index, value in enumerate(ordered):
-        wrong += [field.invalid(f"{at}[{index}][{key}]", value, message) for message in names.check_label_value(value)]
-    if wrong:
-        raise ValueError(_joined(wrong))
+        errors += [field.invalid(f"{values_path}[{index}][{key}]", value, message) for message in names.check_label_value(value)]
+    if errors:
+        raise ValueError(_aggregate_message(errors))
     return Requirement(key, operator, ordered)
 
 
 class _Parser:
-    """Upstream's grammar over a list of tokens; the end is the token ''."""
+    """A parser for upstream's label selector grammar. At the end of the input, ``peek`` and ``take`` return ""."""
 
     def __init__(self, text: str) -> None:
         self._tokens = [match[1] for match in _TOKEN.finditer(text)]
@@ -217,9 +221,9 @@ class _Parser:
             key = self.take()
         if not key or key in _SYMBOLS:
             raise ValueError(f"found '{key}', expected: identifier")
-        wrong = [field.invalid("<nil>", key, message) for message in names.check_qualified_name(key)]
-        if wrong:
-            raise ValueError(_joined(wrong))
+        errors = [field.invalid("<nil>", key, message) for message in names.check_qualified_name(key)]
+        if errors:
+            raise ValueError(_aggregate_message(errors))
         if absent:
             return _requirement(key, DOES_NOT_EXIST, ())
         if self.peek() in ("", ","):
@@ -231,7 +235,7 @@ class _Parser:
             return _requirement(key, operator, [self._value()])
         if operator in (">", "<"):
             return _requirement(key, GREATER if operator == ">" else LESS, [self._value()])
-        raise ValueError(f"found '{operator}', expected: {_BINARY}")
+        raise ValueError(f"found '{operator}', expected: {_BINARY_OPERATORS}")
 
     def _value(self) -> str:
         if self.peek() in ("", ","):
@@ -293,7 +297,7 @@ def parse(text: str) -> Selector:
 
 
 def from_labels(labels: Labels | None) -> Selector:
-    """The selector of a plain map, as a Service or a ReplicationController has it; empty or None selects everything."""
+    """Return the selector for a map of labels, such as a Service's ``spec.selector``. An empty map or None selects everything."""
     return _from_labels(labels) if labels else EVERYTHING
 
 
@@ -321,7 +325,7 @@ _from_object: IdentityMemo[Selector] = IdentityMemo(_selector_of_object)
 
 
 def from_object(selector: Mapping[str, Any] | None) -> Selector:
-    """Compile a LabelSelector object: None selects nothing, ``{}`` everything. Remembered by identity.
+    """Compile a LabelSelector object: None selects nothing, ``{}`` everything. The result is cached by identity.
 
     Raises:
         ValueError: with upstream's message.
@@ -404,7 +408,7 @@ def parse_fields(text: str) -> tuple[FieldRequirement, ...]:
 
 
 def compile_fields(terms: tuple[FieldRequirement, ...], getters: Mapping[str, Callable[[Any], str]]) -> Callable[[Any], bool]:
-    """A function of an object for parsed terms; ``getters`` maps every field named in them to its value in an object."""
+    """Compile a parsed field selector into a predicate on objects. ``getters`` maps each field to a function that reads it."""
     checks = tuple((getters[term.field], term.value, term.operator == "=") for term in terms)
     if not checks:
         return lambda obj: True

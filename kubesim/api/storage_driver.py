@@ -3,12 +3,12 @@
 ============================  ===================================================================================================
 kubesim.dev/...               meaning
 ============================  ===================================================================================================
-capacity                      what the driver can provision in all, or in each of its topology's segments: "100Gi"
-topology-key                  the node label by which its storage is divided ("topology.kubernetes.io/zone"): a volume can be used in
-                              its own segment only
-volumes-per-node              how many volumes it attaches to a node
-OPERATION-time                how long an operation takes: provision, attach, stage, publish, resize, snapshot
-OPERATION-error               as long as this is there the operation fails, with this text
+capacity                      how much the driver can provision, in total or per topology segment, such as "100Gi"
+topology-key                  the node label that divides its storage into segments, such as "topology.kubernetes.io/zone"; a volume
+                              can be used only in the segment where it was provisioned
+volumes-per-node              the most volumes that it attaches to one node
+OPERATION-time                how long an operation takes; OPERATION is provision, attach, stage, publish, resize or snapshot
+OPERATION-error               while this annotation is set, the operation fails with its value as the error message
 ============================  ===================================================================================================
 """
 
@@ -23,8 +23,8 @@ from kubesim.types import Object
 DRIVERS = "csidrivers.storage.k8s.io"
 CSI_NODES, CAPACITIES = "csinodes.storage.k8s.io", "csistoragecapacities.storage.k8s.io"
 PREFIX = "kubesim.dev/"
-TOPOLOGY_KEY = f"{PREFIX}topology-key"  # on a StorageClass it takes the place of the driver's
-# On a user-supplied CSIStorageCapacity: its total size, and the classes that share it.
+TOPOLOGY_KEY = f"{PREFIX}topology-key"  # on a StorageClass, this overrides the driver's setting
+# Annotations on a user-supplied CSIStorageCapacity: its total size, and the storage classes that share it.
 TOTAL, SHARED_BY = f"{PREFIX}capacity", f"{PREFIX}shared-by"
 TIMES_NS = {
     "provision": 500 * MILLISECOND,
@@ -48,45 +48,46 @@ class StorageDriver(NamedTuple):
 
     @property
     def is_particular(self) -> bool:
-        """Whether the driver has non-default settings that affect nodes."""
+        """Whether the driver has a topology key or a volume limit, the two settings that affect nodes."""
         return bool(self.topology_key) or self.volumes_per_node is not None
 
 
-def _amount(text: str) -> int:
+def _parse_bytes(text: str) -> int:
     found = quantity.value(text)
     if found < 0:
         raise ValueError("expected an amount that is not negative")
     return found
 
 
-def _count(text: str) -> int:
+def _parse_count(text: str) -> int:
     if not text.isdecimal() or int(text) > VOLUMES_MAX:
         raise ValueError(f"expected a number from 0 to {VOLUMES_MAX}")
     return int(text)
 
 
-_READERS: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "capacity": ("capacity_bytes", _amount),
+_READERS: dict[str, tuple[str, Callable[[str], Any]]] = {  # annotation -> (field of StorageDriver, parser)
+    "capacity": ("capacity_bytes", _parse_bytes),
     "topology-key": ("topology_key", str),
-    "volumes-per-node": ("volumes_per_node", _count),
+    "volumes-per-node": ("volumes_per_node", _parse_count),
 }
 
 
 def _read(driver: Object) -> tuple[StorageDriver, tuple[tuple[str, str], ...]]:
+    """Parse a CSIDriver's annotations. Return the settings, and a (path, message) pair for each invalid annotation."""
     fields: dict[str, Any] = {}
     times_ns, errors, problems = dict(TIMES_NS), {}, []
     for key, text in sorted((driver["metadata"].get("annotations") or {}).items()):
         name = key.removeprefix(PREFIX)
-        operation, _, what = name.rpartition("-")
+        operation, _, setting = name.rpartition("-")
         try:
-            if key == name:
+            if key == name:  # not a kubesim annotation
                 continue
             if name in _READERS:
                 field, read = _READERS[name]
                 fields[field] = read(text)
-            elif operation in TIMES_NS and what == "time":
+            elif operation in TIMES_NS and setting == "time":
                 times_ns[operation] = read_duration(text)
-            elif operation in TIMES_NS and what == "error":
+            elif operation in TIMES_NS and setting == "error":
                 errors[operation] = text
             else:
                 known = ", ".join([*_READERS, *(f"{each}-time, {each}-error" for each in TIMES_NS)])
@@ -96,19 +97,23 @@ def _read(driver: Object) -> tuple[StorageDriver, tuple[tuple[str, str], ...]]:
     return StorageDriver(**fields, times_ns=times_ns, errors=errors), tuple(problems)
 
 
-_read_once = IdentityMemo(_read)
+_read_cached = IdentityMemo(_read)
 DEFAULT = StorageDriver()
 
 
 def storage_driver(driver: Object | None) -> StorageDriver:
     """Read a CSIDriver's annotations, ignoring invalid values. None gives the default driver."""
-    return DEFAULT if driver is None else _read_once(driver)[0]
+    return DEFAULT if driver is None else _read_cached(driver)[0]
 
 
 def finest_key(keys: Iterable[str], values: Mapping[str, int]) -> str:
-    """Of a driver's topology keys, the one that divides the nodes most; ``values`` has the number of values of each. "" for none."""
-    places = (key for key in sorted(keys) if key not in ("kubernetes.io/os", "kubernetes.io/arch"))
-    return max(places, key=lambda key: (values.get(key, 0), "region" not in key, "zone" not in key), default="")
+    """Return the topology key that divides the nodes into the most segments, or "" if there is none.
+
+    ``values`` has the number of distinct values of each key. In a tie, a region key loses to any other, and a zone key to any but a region
+    key.
+    """
+    candidates = (key for key in sorted(keys) if key not in ("kubernetes.io/os", "kubernetes.io/arch"))
+    return max(candidates, key=lambda key: (values.get(key, 0), "region" not in key, "zone" not in key), default="")
 
 
 def check(driver: Object) -> Sequence[tuple[str, str]]:

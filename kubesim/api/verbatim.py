@@ -1,4 +1,4 @@
-"""Fields that upstream stores as raw bytes (runtime.RawExtension) and compares byte by byte.
+"""Keep the original JSON text of the fields that upstream stores as raw bytes (runtime.RawExtension) and compares byte by byte.
 
 A client that sends ``{"a": 1}`` gets ``{"a":1}`` back, because encoders compact JSON, but immutability checks compare the stored bytes. A
 patch compacts the whole object, and so changes a field that had whitespace. Like upstream, kubesim therefore rejects a label patch on a
@@ -14,7 +14,7 @@ from kubesim.api.json_text import member_text
 from kubesim.types import Object
 
 
-def _refuse(self: Any, *arguments: Any, **named: Any) -> NoReturn:
+def _raise_read_only(self: Any, *arguments: Any, **named: Any) -> NoReturn:
     raise TypeError("this value is read-only, because its serialized form is cached")
 
 
@@ -22,8 +22,8 @@ class Verbatim(dict[str, Any]):
     """A dict that keeps its raw JSON. Read-only; a copy is an ordinary dict."""
 
     __slots__ = ("text",)
-    __setitem__ = __delitem__ = __ior__ = _refuse
-    clear = pop = popitem = setdefault = update = _refuse
+    __setitem__ = __delitem__ = __ior__ = _raise_read_only
+    clear = pop = popitem = setdefault = update = _raise_read_only
 
     def __init__(self, value: Object, text: str) -> None:
         super().__init__(value)
@@ -36,7 +36,7 @@ def text_of(value: Any) -> str:
 
 
 def remembered(obj: Object, raw: bytes, names: Iterable[str]) -> Object:
-    """Attach the JSON from ``raw`` to the members ``names`` of a newly decoded object, where it is not compact."""
+    """Return ``obj`` with its fields ``names`` as ``Verbatim`` dicts, if their text in the request body ``raw`` is not compact JSON."""
     for name in names:
         value = obj.get(name)
         if isinstance(value, dict):
@@ -47,7 +47,7 @@ def remembered(obj: Object, raw: bytes, names: Iterable[str]) -> Object:
 
 
 def packed(obj: Object, names: Iterable[str]) -> Object:
-    """Drop the raw JSON of an object's members, as a patch does."""
+    """Return ``obj`` with its ``Verbatim`` fields ``names`` turned into ordinary dicts, because a patch discards their original text."""
     for name in names:
         if isinstance(obj.get(name), Verbatim):
             obj = {**obj, name: {**obj[name]}}

@@ -35,14 +35,14 @@ CORE_FIELDS = {core: view for view, core in EVENT_FIELDS.items()}
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """One resource shown as another version of itself. ``kind`` describes the shown form, ``resource`` names the stored one."""
+    """Serves a stored resource in another API version or group, by converting objects in both directions."""
 
-    kind: Kind
-    resource: str
-    shown: Callable[[Object], Object]
-    stored: Callable[[Object], Object]
+    kind: Kind  # describes the served version
+    resource: str  # the stored resource
+    shown: Callable[[Object], Object]  # converts a stored object to the served version
+    stored: Callable[[Object], Object]  # converts a served object to the stored version
     field_names: Mapping[str, str]  # for field selectors: served name -> stored name; others are rejected
-    is_renamed: bool = False  # the two differ in their apiVersion only
+    is_renamed: bool = False  # the two versions differ only in their apiVersion
 
     @property
     def options(self) -> Object:
@@ -53,10 +53,10 @@ class View:
         """Whether a patch for this version also applies to the stored object once its apiVersion is replaced."""
         return self.is_renamed or patch_type == "apply"
 
-    def shown_list(self, answer: Object) -> Object:
-        """A list of stored objects as it is shown."""
-        items = [self.shown(item) for item in answer["items"]]
-        return {**answer, "apiVersion": self.kind.api_version, "items": items}
+    def shown_list(self, response: Object) -> Object:
+        """Convert a list response from the stored version to the served version."""
+        items = [self.shown(item) for item in response["items"]]
+        return {**response, "apiVersion": self.kind.api_version, "items": items}
 
     def field_selector(self, text: str) -> str:
         """Translate a field selector to the stored kind's field names. Raises ApiError 400."""
@@ -69,47 +69,47 @@ class View:
         for term in terms:
             if term.field and term.field not in self.field_names:
                 raise bad_request(f"field label not supported: {term.field}")
-        for shown, stored in self.field_names.items():
-            if shown != stored:
-                text = text.replace(f"{shown}=", f"{stored}=").replace(f"{shown}!=", f"{stored}!=")
+        for served, stored in self.field_names.items():
+            if served != stored:
+                text = text.replace(f"{served}=", f"{stored}=").replace(f"{served}!=", f"{stored}!=")
         return text
 
 
-def _renamed(obj: Object, names: Mapping[str, str], api_version: str) -> Object:
+def _rename_fields(obj: Object, names: Mapping[str, str], api_version: str) -> Object:
     return {**{names.get(key, key): value for key, value in obj.items()}, "apiVersion": api_version}
 
 
-def event_shown(event: Object) -> Object:
-    """A core Event as events.k8s.io/v1 shows it."""
-    shown = _renamed(event, CORE_FIELDS, "events.k8s.io/v1")
-    # Core always writes these two, this group leaves them out when they are empty.
-    return {key: value for key, value in shown.items() if value or key not in ("reportingController", "reportingInstance")}
+def _event_from_core(event: Object) -> Object:
+    """Convert a core/v1 Event to events.k8s.io/v1."""
+    served = _rename_fields(event, CORE_FIELDS, "events.k8s.io/v1")
+    # core/v1 always writes these two fields, but events.k8s.io omits them when they are empty.
+    return {key: value for key, value in served.items() if value or key not in ("reportingController", "reportingInstance")}
 
 
-def event_stored(event: Object) -> Object:
-    """An events.k8s.io/v1 Event as it is stored."""
-    return _renamed(event, EVENT_FIELDS, "v1")
+def _event_to_core(event: Object) -> Object:
+    """Convert an events.k8s.io/v1 Event to core/v1."""
+    return _rename_fields(event, EVENT_FIELDS, "v1")
 
 
 # -- autoscaling/v1 --
 
 
-def scaler_shown(scaler: Object) -> Object:
-    """An autoscaling/v2 HorizontalPodAutoscaler as v1 shows it."""
-    spec, status = dict(scaler.get("spec") or {}), dict(scaler.get("status") or {})
-    annotations = dict(scaler["metadata"].get("annotations") or {})
-    others = []
+def _hpa_to_v1(hpa: Object) -> Object:
+    """Convert a HorizontalPodAutoscaler from autoscaling/v2 to v1."""
+    spec, status = dict(hpa.get("spec") or {}), dict(hpa.get("status") or {})
+    annotations = dict(hpa["metadata"].get("annotations") or {})
+    other_metrics = []
     for metric in spec.pop("metrics", None) or ():
         utilization = _cpu_utilization(metric, "target")
         if utilization is not None and "targetCPUUtilizationPercentage" not in spec:
             spec["targetCPUUtilizationPercentage"] = utilization
         else:
-            others.append(_metric_v1(metric))
-    if others:
-        annotations[METRICS] = orjson.dumps(others).decode()
+            other_metrics.append(_metric_to_v1(metric))
+    if other_metrics:
+        annotations[METRICS] = orjson.dumps(other_metrics).decode()
     behavior = spec.pop("behavior", None)
     if behavior:
-        annotations[BEHAVIOR] = orjson.dumps({_go(key): _rules_go(value) for key, value in _ordered(behavior)}).decode()
+        annotations[BEHAVIOR] = orjson.dumps({_go_name(key): _rules_to_go(value) for key, value in _scaling_rules(behavior)}).decode()
     current = []
     for metric in status.pop("currentMetrics", None) or ():
         utilization = _cpu_utilization(metric, "current")
@@ -122,98 +122,99 @@ def scaler_shown(scaler: Object) -> Object:
     conditions = status.pop("conditions", None)
     if conditions:
         annotations[CONDITIONS] = orjson.dumps(conditions).decode()
-    return _with(scaler, "autoscaling/v1", annotations, spec, status)
+    return _rebuild_hpa(hpa, "autoscaling/v1", annotations, spec, status)
 
 
-def scaler_stored(scaler: Object) -> Object:
-    """An autoscaling/v1 HorizontalPodAutoscaler as it is stored. Annotations that cannot be read are dropped."""
-    spec, status = dict(scaler.get("spec") or {}), dict(scaler.get("status") or {})
-    annotations = dict((scaler.get("metadata") or {}).get("annotations") or {})
+def _hpa_to_v2(hpa: Object) -> Object:
+    """Convert a HorizontalPodAutoscaler from autoscaling/v1 to v2. Annotations that cannot be parsed are dropped."""
+    spec, status = dict(hpa.get("spec") or {}), dict(hpa.get("status") or {})
+    annotations = dict((hpa.get("metadata") or {}).get("annotations") or {})
     metrics = []
     target = spec.pop("targetCPUUtilizationPercentage", None)
-    others = [_metric_v2(metric) for metric in _loads(annotations.pop(METRICS, ""), [])]
+    other_metrics = [_metric_to_v2(metric) for metric in _parse_annotation(annotations.pop(METRICS, ""), [])]
     if target is not None:
         cpu = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": target}}
         metrics.append({"type": "Resource", "resource": cpu})
-    metrics = others + metrics
+    metrics = other_metrics + metrics
     if metrics:
         spec["metrics"] = metrics
-    behavior = _loads(annotations.pop(BEHAVIOR, ""), {})
+    behavior = _parse_annotation(annotations.pop(BEHAVIOR, ""), {})
     if behavior:
-        spec["behavior"] = {_json(key): _rules_json(value) for key, value in behavior.items() if value is not None}
-    current = _loads(annotations.pop(CURRENT, ""), [])
+        spec["behavior"] = {_json_name(key): _rules_from_go(value) for key, value in behavior.items() if value is not None}
+    current = _parse_annotation(annotations.pop(CURRENT, ""), [])
     utilization = status.pop("currentCPUUtilizationPercentage", None)
     if utilization is not None:
         cpu = {"name": "cpu", "current": {"averageUtilization": utilization}}
         current.append({"type": "Resource", "resource": cpu})
     if current:
         status["currentMetrics"] = current
-    conditions = _loads(annotations.pop(CONDITIONS, ""), [])
+    conditions = _parse_annotation(annotations.pop(CONDITIONS, ""), [])
     if conditions:
         status["conditions"] = conditions
-    return _with(scaler, "autoscaling/v2", annotations, spec, status)
+    return _rebuild_hpa(hpa, "autoscaling/v2", annotations, spec, status)
 
 
-def _with(scaler: Object, api_version: str, annotations: Object, spec: Object, status: Object) -> Object:
-    metadata = {key: value for key, value in (scaler.get("metadata") or {}).items() if key != "annotations"}
+def _rebuild_hpa(hpa: Object, api_version: str, annotations: Object, spec: Object, status: Object) -> Object:
+    metadata = {key: value for key, value in (hpa.get("metadata") or {}).items() if key != "annotations"}
     if annotations:
         metadata["annotations"] = annotations
-    obj = {**scaler, "apiVersion": api_version, "metadata": metadata}
-    if spec or "spec" in scaler:
+    obj = {**hpa, "apiVersion": api_version, "metadata": metadata}
+    if spec or "spec" in hpa:
         obj["spec"] = spec
-    if "status" in scaler:
+    if "status" in hpa:
         obj["status"] = status
     return obj
 
 
-def _cpu_utilization(metric: Object, what: str) -> int | None:
+def _cpu_utilization(metric: Object, section: str) -> int | None:
+    """Return a CPU metric's ``averageUtilization`` under ``section`` ("target" or "current"), or None for any other metric."""
     resource = metric.get("resource") or {}
     if metric.get("type") != "Resource" or resource.get("name") != "cpu":
         return None
-    value: int | None = (resource.get(what) or {}).get("averageUtilization")
+    value: int | None = (resource.get(section) or {}).get("averageUtilization")
     return value
 
 
-def _metric_v1(metric: Object) -> Object:
+def _metric_to_v1(metric: Object) -> Object:
     kind = metric["type"]
     key = kind[0].lower() + kind[1:]
     source = metric.get(key) or {}
     target = source.get("target") or {}
-    shown: Object = {}
+    converted: Object = {}
     if kind in ("Resource", "ContainerResource"):
-        shown["name"] = source.get("name")
+        converted["name"] = source.get("name")
         if "averageUtilization" in target:
-            shown["targetAverageUtilization"] = target["averageUtilization"]
+            converted["targetAverageUtilization"] = target["averageUtilization"]
         if "averageValue" in target:
-            shown["targetAverageValue"] = target["averageValue"]
+            converted["targetAverageValue"] = target["averageValue"]
         if kind == "ContainerResource":
-            shown["container"] = source.get("container")
-        return {"type": kind, key: shown}
+            converted["container"] = source.get("container")
+        return {"type": kind, key: converted}
     name = source.get("metric") or {}
     if kind == "Object":
-        shown["target"] = source.get("describedObject")
-    shown["metricName"] = name.get("name")
+        converted["target"] = source.get("describedObject")
+    converted["metricName"] = name.get("name")
     if kind == "External":
         if name.get("selector"):
-            shown["metricSelector"] = name["selector"]
+            converted["metricSelector"] = name["selector"]
         if "value" in target:
-            shown["targetValue"] = target["value"]
+            converted["targetValue"] = target["value"]
         if "averageValue" in target:
-            shown["targetAverageValue"] = target["averageValue"]
+            converted["targetAverageValue"] = target["averageValue"]
     elif kind == "Object":
-        shown["targetValue"] = target.get("value", "0")
+        converted["targetValue"] = target.get("value", "0")
         if name.get("selector"):
-            shown["selector"] = name["selector"]
+            converted["selector"] = name["selector"]
         if "averageValue" in target:
-            shown["averageValue"] = target["averageValue"]
+            converted["averageValue"] = target["averageValue"]
     else:
-        shown["targetAverageValue"] = target.get("averageValue")
+        converted["targetAverageValue"] = target.get("averageValue")
         if name.get("selector"):
-            shown["selector"] = name["selector"]
-    return {"type": kind, key: shown}
+            converted["selector"] = name["selector"]
+    return {"type": kind, key: converted}
 
 
-def _metric_v2(metric: Object) -> Object:
+def _metric_to_v2(metric: Object) -> Object:
     kind = metric.get("type", "")
     key = kind[:1].lower() + kind[1:]
     source = metric.get(key) or {}
@@ -241,20 +242,21 @@ def _metric_v2(metric: Object) -> Object:
     return {"type": kind, key: stored}
 
 
-def _ordered(behavior: Object) -> list[tuple[str, Object]]:
+def _scaling_rules(behavior: Object) -> list[tuple[str, Object]]:
     return [(key, behavior[key]) for key in ("scaleUp", "scaleDown") if behavior.get(key)]
 
 
-def _go(name: str) -> str:
+def _go_name(name: str) -> str:
     return name[:1].upper() + name[1:]
 
 
-def _json(name: str) -> str:
+def _json_name(name: str) -> str:
     return name[:1].lower() + name[1:]
 
 
-def _rules_go(rules: Object) -> Object:
-    policies = [{_go(key): policy.get(key) for key in ("type", "value", "periodSeconds")} for policy in rules.get("policies") or ()]
+def _rules_to_go(rules: Object) -> Object:
+    """Convert HPAScalingRules to the form in the behavior annotation, which has Go's field names."""
+    policies = [{_go_name(key): policy.get(key) for key in ("type", "value", "periodSeconds")} for policy in rules.get("policies") or ()]
     return {
         "StabilizationWindowSeconds": rules.get("stabilizationWindowSeconds"),
         "SelectPolicy": rules.get("selectPolicy"),
@@ -263,38 +265,39 @@ def _rules_go(rules: Object) -> Object:
     }
 
 
-def _rules_json(rules: Object) -> Object:
-    found = {_json(key): value for key, value in rules.items() if value is not None}
+def _rules_from_go(rules: Object) -> Object:
+    found = {_json_name(key): value for key, value in rules.items() if value is not None}
     if "policies" in found:
-        found["policies"] = [{_json(key): value for key, value in policy.items()} for policy in found["policies"]]
+        found["policies"] = [{_json_name(key): value for key, value in policy.items()} for policy in found["policies"]]
     return found
 
 
-def _loads(text: str, otherwise: Any) -> Any:
+def _parse_annotation(text: str, default: Any) -> Any:
+    """Parse an annotation as JSON. Return ``default`` if it is empty, invalid or of another type than ``default``."""
     try:
-        value = orjson.loads(text) if text else otherwise
+        value = orjson.loads(text) if text else default
     except orjson.JSONDecodeError:
-        return otherwise
-    return value if isinstance(value, type(otherwise)) else otherwise
+        return default
+    return value if isinstance(value, type(default)) else default
 
 
 @cache
 def _views() -> dict[tuple[str, str, str], View]:
-    event, scaler = KINDS.by_resource("events"), KINDS.by_resource("horizontalpodautoscalers.autoscaling")
+    event, hpa = KINDS.by_resource("events"), KINDS.by_resource("horizontalpodautoscalers.autoscaling")
     event_kind = replace(event, group="events.k8s.io", version="v1", schema="io.k8s.api.events.v1.Event")
-    scaler_kind = replace(scaler, version="v1", schema="io.k8s.api.autoscaling.v1.HorizontalPodAutoscaler")
+    hpa_kind = replace(hpa, version="v1", schema="io.k8s.api.autoscaling.v1.HorizontalPodAutoscaler")
     names = {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace", "reason": "reason", "type": "type"}
     names["reportingController"] = "reportingComponent"
     for part in ("kind", "namespace", "name", "uid", "apiVersion", "resourceVersion", "fieldPath"):
         names[f"regarding.{part}"] = f"involvedObject.{part}"
     return {
-        ("events.k8s.io", "v1", "events"): View(event_kind, "events", event_shown, event_stored, names),
+        ("events.k8s.io", "v1", "events"): View(event_kind, "events", _event_from_core, _event_to_core, names),
         ("autoscaling", "v1", "horizontalpodautoscalers"): View(
-            scaler_kind, "horizontalpodautoscalers.autoscaling", scaler_shown, scaler_stored, {}
+            hpa_kind, "horizontalpodautoscalers.autoscaling", _hpa_to_v1, _hpa_to_v2, {}
         ),
     }
 
 
 def view_of(group: str, version: str, plural: str) -> View | None:
-    """The view at a path, or None when the path shows what is stored."""
+    """Return the view that serves a group, version and resource, or None if no built-in conversion is needed."""
     return _views().get((group, version, plural))

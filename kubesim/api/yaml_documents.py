@@ -3,7 +3,7 @@
 Values are built straight from libyaml's events: that is several times faster than PyYAML's node tree, allows an anchor to be
 redefined, and stops at the depth limit. Line numbers are found by a second pass, only when a message needs one.
 
-A key that appears twice counts with its last value and is reported in ``Document.warnings``: a forgotten ``---`` looks like this.
+For a duplicate key the last value wins. It is reported in ``Document.warnings``, because the usual cause is a forgotten ``---``.
 """
 
 import json
@@ -18,19 +18,19 @@ from kubesim.api.documents import Document, TextError
 from kubesim.api.plain import DEPTH_MAX
 from kubesim.api.yaml_scalars import TAG, resolve, resolve_tagged
 
-NODES_MAX = 2_000_000  # values that the aliases of a text may expand to, beyond one for each of its characters
+NODES_MAX = 2_000_000  # the aliases of a text may expand to this many values, plus one per character of the text
 _Parser: Any = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
-_OPEN = object()  # the value of an anchor whose node has not ended
-_Place = tuple[int, dict[str, Any]]  # a line, and the places below it by key or index
+_UNFINISHED = object()  # the value of an anchor whose node has not ended
+_LineTree = tuple[int, dict[str, Any]]  # a value's line (from 0), and the same pair for each child by key or index
 
 
 def read_yaml(text: str) -> Iterator[Document]:
-    """Yield the documents of ``text``, empty ones too; raise TextError where it is no YAML."""
-    number, lines = 1, _Lines(text)
+    """Yield the documents of ``text``, including empty ones. Raise TextError if it is not valid YAML."""
+    number, lines = 1, _LineIndex(text)
     try:
         parser = _Parser(text)
         builder = _Builder(parser, NODES_MAX + len(text))
-        for root in _roots(parser):
+        for root in _root_events(parser):
             value = builder.document(root, number)
             yield Document(number, value, partial(lines.find, number), builder.warnings, builder.duplicates)
             number += 1
@@ -45,7 +45,7 @@ def read_yaml(text: str) -> Iterator[Document]:
         raise TextError("not YAML: the text has a lone surrogate", number) from None
 
 
-def _roots(parser: Any) -> Iterator[Any]:
+def _root_events(parser: Any) -> Iterator[Any]:
     """Yield the first event of each document's value."""
     for event in iter(parser.get_event, None):
         if type(event) is yaml.DocumentStartEvent:
@@ -65,8 +65,8 @@ def _reader_problem(error: yaml.YAMLError) -> str:
     return "control characters are not allowed" if "control characters" in text or "special characters" in text else text
 
 
-class _Scalars(dict[str, Any]):
-    """Plain scalars by their text: each is resolved once, and equal strings share their memory."""
+class _ScalarCache(dict[str, Any]):
+    """A cache of unquoted scalars by their text: each is resolved once, and equal strings share their memory."""
 
     def __missing__(self, text: str) -> Any:
         value = self[text] = resolve(text)
@@ -74,12 +74,12 @@ class _Scalars(dict[str, Any]):
 
 
 class _Builder:
-    """Builds plain values from a parser's events."""
+    """Builds dicts, lists and scalars from a parser's events."""
 
     def __init__(self, parser: Any, expansion_max: int) -> None:
         self._next = parser.get_event
         self._expansion_left = expansion_max
-        self._scalars = _Scalars()
+        self._scalars = _ScalarCache()
 
     def document(self, root: Any, number: int) -> Any:
         """Build the value of one document; ``warnings`` and ``duplicates`` then describe it."""
@@ -107,9 +107,9 @@ class _Builder:
         if depth > DEPTH_MAX:
             self._fail(event, f"the value is nested too deeply; expected at most {DEPTH_MAX} levels")
         if anchor is not None:
-            self._anchors[anchor] = _OPEN
+            self._anchors[anchor] = _UNFINISHED
         value = self._mapping(depth + 1) if kind is MappingStartEvent else self._sequence(depth + 1)
-        if anchor is not None and self._anchors[anchor] is _OPEN:  # unless it was redefined inside
+        if anchor is not None and self._anchors[anchor] is _UNFINISHED:  # unless it was redefined inside
             self._anchors[anchor] = value
         return value
 
@@ -121,8 +121,8 @@ class _Builder:
 
     def _mapping(self, depth: int) -> dict[str, Any]:
         result: dict[str, Any] = {}
-        lines: dict[str, int] = {}
-        twice: dict[str, int] = {}
+        lines: dict[str, int] = {}  # the line of each key's first occurrence
+        repeated: dict[str, int] = {}  # the line of each duplicate key's second occurrence
         while type(event := self._next()) is not MappingEndEvent:
             key = self._value(event, depth)
             if type(key) is not str:
@@ -133,15 +133,16 @@ class _Builder:
             line = event.start_mark.line + 1
             if key in lines:
                 self.duplicates.append((line, key))
-                twice.setdefault(key, line)
+                repeated.setdefault(key, line)
             else:
                 lines[key] = line
             result[key] = self._value(self._next(), depth)
-        if twice:
-            self.warnings.append(_twice(twice, lines))
+        if repeated:
+            self.warnings.append(_duplicates_warning(repeated, lines))
         return result
 
     def _key(self, value: Any, event: Any) -> str:
+        """Convert a key that is a number, a boolean or null to its JSON text."""
         if isinstance(value, dict | list):
             self._fail(event, "a key is a list or a mapping; expected a string")
         return json.dumps(value)
@@ -158,7 +159,7 @@ class _Builder:
         name = event.anchor
         if name not in self._anchors:
             self._fail(event, f"undefined alias *{name}", f"yaml: unknown anchor '{name}' referenced")
-        if self._anchors[name] is _OPEN:
+        if self._anchors[name] is _UNFINISHED:
             self._fail(event, f"the anchor &{name} contains itself", f"yaml: anchor '{name}' value contains itself")
         return self._expand(self._anchors[name], event, depth)
 
@@ -175,24 +176,24 @@ class _Builder:
         raise TextError(message, self._number, event.start_mark.line + 1, event.start_mark.column + 1, go_message) from None
 
 
-def _twice(twice: dict[str, int], lines: dict[str, int]) -> str:
-    names = ", ".join(f'"{key}"' for key in twice)
-    key, line = next(iter(twice.items()))
+def _duplicates_warning(repeated: dict[str, int], lines: dict[str, int]) -> str:
+    names = ", ".join(f'"{key}"' for key in repeated)
+    key, line = next(iter(repeated.items()))
     return (
-        f'line {line}: {names} appear{"s" if len(twice) == 1 else ""} twice in one mapping (the first time in line {lines[key]}); '
+        f'line {line}: {names} appear{"s" if len(repeated) == 1 else ""} twice in one mapping (the first time in line {lines[key]}); '
         'the last one counts, as with kubectl. Is a line "---" missing before it?'
     )
 
 
-class _Lines:
+class _LineIndex:
     """Lazily computed line numbers of the values in a YAML string."""
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._documents: list[_Place] = []
+        self._documents: list[_LineTree] = []
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _Lines, (self._text,)
+        return _LineIndex, (self._text,)
 
     @cached_property
     def _parser(self) -> Any:
@@ -201,7 +202,7 @@ class _Lines:
     def find(self, number: int, path: list[str]) -> int:
         """The line of the value at a path in a document, or of its nearest parent."""
         while len(self._documents) < number:
-            root = next(_roots(self._parser))
+            root = next(_root_events(self._parser))
             self._documents.append((root.start_mark.line, self._children(root)))
         line, children = self._documents[number - 1]
         for token in path:
@@ -210,8 +211,8 @@ class _Lines:
             line, children = children[token]
         return line + 1
 
-    def _children(self, start: Any) -> dict[str, _Place]:
-        children: dict[str, _Place] = {}
+    def _children(self, start: Any) -> dict[str, _LineTree]:
+        children: dict[str, _LineTree] = {}
         if type(start) is SequenceStartEvent:
             while type(event := self._parser.get_event()) is not SequenceEndEvent:
                 children[str(len(children))] = event.start_mark.line, self._children(event)

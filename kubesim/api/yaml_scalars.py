@@ -10,7 +10,7 @@ from base64 import b64decode
 from typing import Any
 
 TAG = "tag:yaml.org,2002:"
-_WORDS: dict[str, Any] = {
+_KEYWORDS: dict[str, Any] = {
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE"), True),
     **dict.fromkeys(("n", "N", "no", "No", "NO", "off", "Off", "OFF", "false", "False", "FALSE"), False),
     **dict.fromkeys(("", "~", "null", "Null", "NULL"), None),
@@ -18,13 +18,13 @@ _WORDS: dict[str, Any] = {
 _INTEGER = re.compile(r"[-+]?(?:0[bB][01]+|0[xX][0-9a-fA-F]+|0[oO][0-7]+|(?P<octal>0[0-7]*)|[1-9][0-9]{0,19})")
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 _NOT_FINITE = re.compile(r"[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)")
-_TYPES = {"int": (int,), "float": (int, float), "bool": (bool,), "null": (type(None),)}
+_TYPES_BY_TAG = {"int": (int,), "float": (int, float), "bool": (bool,), "null": (type(None),)}
 
 
 def resolve(text: str) -> Any:
     """Return the value of a scalar without quotes or a tag. Raises ValueError for a number that JSON cannot hold."""
-    if text in _WORDS:
-        return _WORDS[text]
+    if text in _KEYWORDS:
+        return _KEYWORDS[text]
     if text[0] not in "+-.0123456789":
         return text
     digits = text.replace("_", "")
@@ -40,16 +40,16 @@ def resolve(text: str) -> Any:
 
 
 def resolve_tagged(text: str, tag: str) -> Any:
-    """Return the value of a scalar with a tag; an unknown tag leaves a string. Raises ValueError when the two disagree."""
+    """Return the value of a tagged scalar, or its text if the tag is unknown. Raise ValueError if the text does not fit the tag."""
     name = tag.removeprefix(TAG)
     if name == "binary":
         try:
             return b64decode("".join(text.split()), validate=True).decode(errors="replace")
         except ValueError:
             raise ValueError("!!binary value contains invalid base64 data") from None
-    if name not in _TYPES:
+    if name not in _TYPES_BY_TAG:
         return text
     value = resolve(text)
-    if type(value) not in _TYPES[name]:
+    if type(value) not in _TYPES_BY_TAG[name]:
         raise ValueError(f"{text!r} does not have the type of its tag {name!r}")
     return value

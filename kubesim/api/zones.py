@@ -1,5 +1,6 @@
-"""Time zones from the ``tzdata`` package, so that results are the same on every machine. The fallback is the system's database.
+"""Time zone lookup and time formatting with Go's behaviour, for CronJobs and CEL.
 
+Zones come from the ``tzdata`` package, so that results are the same on every machine, or from the system's database if it is not installed.
 UTC needs neither. Times are seconds since the Unix epoch. Nothing here reads the clock.
 """
 
@@ -32,23 +33,23 @@ def zone(name: str) -> tzinfo:
 
 
 def local(seconds: int, where: tzinfo) -> datetime:
-    """The wall clock of a zone."""
+    """Return a Unix time as a ``datetime`` in the zone ``where``."""
     return datetime.fromtimestamp(seconds, where)
 
 
 @lru_cache(1024)  # many CronJobs are due at the same minute
 def rfc3339(seconds: int, where: tzinfo) -> str:
-    """The text of a time in a zone, as Go's time.RFC3339 writes it."""
+    """Format a Unix time in the zone ``where`` as Go's time.RFC3339 does."""
     text = local(seconds, where).isoformat(timespec="seconds")
     return f"{text.removesuffix('+00:00')}Z" if text.endswith("+00:00") else text
 
 
 def rfc1123(seconds: int) -> str:
-    """The text of a time in UTC, as Go's time.RFC1123Z writes it."""
+    """Format a Unix time in UTC as Go's time.RFC1123Z does."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%a, %d %b %Y %H:%M:%S +0000")
 
 
 def instant(year: int, month: int, day: int, hour: int, where: tzinfo) -> int:
-    """The first second at which the wall clock shows this hour, as Go's time.Date resolves it (months and days may overflow)."""
+    """Return the Unix time at which this hour starts in the zone ``where``. A month above 12 rolls over, as in Go's time.Date."""
     year, month = year + (month - 1) // 12, (month - 1) % 12 + 1
     return int(datetime(year, month, day, hour, tzinfo=where).timestamp())

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from kubesim.api.cel.errors import CelError
-from kubesim.api.cel.table import METHODS, method, need
+from kubesim.api.cel.table import METHODS, method, require_types
 
 User = Mapping[str, Any]  # username, uid, groups, extra
 Decide = Callable[[User, Mapping[str, str]], "Decision"]
@@ -24,44 +24,48 @@ class Decision(NamedTuple):
 
 
 class Authorizer(NamedTuple):
-    """The authorizer and the user to check. ``resource`` holds the attributes of the request being admitted."""
+    """The value of the CEL variable ``authorizer``: a function that makes decisions, and the user whose access is checked."""
 
     decide: Decide
     user: User
-    resource: Mapping[str, str]
+    resource: Mapping[str, str]  # the attributes of the request being admitted, for ``authorizer.requestResource``
 
 
-class Question(NamedTuple):
+class AccessCheck(NamedTuple):
     """The attributes of a check being built: a path, or group, resource, subresource, namespace and name."""
 
     authorizer: Authorizer
-    facts: Mapping[str, str]
+    attributes: Mapping[str, str]
 
 
-def _opens(fact: str) -> Callable[[Any, str], Question]:
-    def open_(authorizer: Any, value: str) -> Question:
-        need(isinstance(authorizer, Authorizer) and isinstance(value, str))
-        return Question(authorizer, {fact: value})
+def _start_method(attribute: str) -> Callable[[Any, str], AccessCheck]:
+    """Return a CEL method of the authorizer that starts a check with one attribute."""
 
-    return open_
+    def start(authorizer: Any, value: str) -> AccessCheck:
+        require_types(isinstance(authorizer, Authorizer) and isinstance(value, str))
+        return AccessCheck(authorizer, {attribute: value})
+
+    return start
 
 
-def _adds(fact: str) -> Callable[[Any, str], Question]:
-    def add(question: Any, value: str) -> Question:
-        need(isinstance(question, Question) and isinstance(value, str))
-        return Question(question.authorizer, {**question.facts, fact: value})
+def _attribute_method(attribute: str) -> Callable[[Any, str], AccessCheck]:
+    """Return a CEL method of a check that adds one attribute."""
+
+    def add(access_check: Any, value: str) -> AccessCheck:
+        require_types(isinstance(access_check, AccessCheck) and isinstance(value, str))
+        return AccessCheck(access_check.authorizer, {**access_check.attributes, attribute: value})
 
     return add
 
 
-METHODS["path"], METHODS["group"] = _opens("path"), _opens("group")
-for _fact in ("resource", "subresource", "namespace", "name", "fieldSelector", "labelSelector"):
-    METHODS[_fact] = _adds(_fact)
+METHODS["path"], METHODS["group"] = _start_method("path"), _start_method("group")
+for _attribute in ("resource", "subresource", "namespace", "name", "fieldSelector", "labelSelector"):
+    METHODS[_attribute] = _attribute_method(_attribute)
 
 
 @method("serviceAccount")
 def _service_account(authorizer: Any, namespace: str, name: str) -> Authorizer:
-    need(isinstance(authorizer, Authorizer))
+    require_types(isinstance(authorizer, Authorizer))
     if not namespace or not name:
         raise CelError("Invalid service account name" if namespace else "Invalid service account namespace")
     groups = ["system:serviceaccounts", f"system:serviceaccounts:{namespace}", "system:authenticated"]
@@ -69,19 +73,23 @@ def _service_account(authorizer: Any, namespace: str, name: str) -> Authorizer:
 
 
 @method("check")
-def _check(question: Any, verb: str) -> Decision:
-    need(isinstance(question, Question) and isinstance(verb, str))
-    authorizer: Authorizer = question.authorizer
-    return authorizer.decide(authorizer.user, {**question.facts, "verb": verb})
+def _check(access_check: Any, verb: str) -> Decision:
+    require_types(isinstance(access_check, AccessCheck) and isinstance(verb, str))
+    authorizer: Authorizer = access_check.authorizer
+    return authorizer.decide(authorizer.user, {**access_check.attributes, "verb": verb})
 
 
-def _decided(get: Callable[[Decision], Any]) -> Callable[[Any], Any]:
-    def of(decision: Any) -> Any:
-        need(isinstance(decision, Decision))
+def _decision_method(get: Callable[[Decision], Any]) -> Callable[[Any], Any]:
+    """Return a CEL method that reads one property of a Decision."""
+
+    def read(decision: Any) -> Any:
+        require_types(isinstance(decision, Decision))
         return get(decision)
 
-    return of
+    return read
 
 
-METHODS["allowed"], METHODS["reason"] = _decided(lambda decision: decision.allowed), _decided(lambda decision: decision.reason)
-METHODS["errored"], METHODS["error"] = _decided(lambda decision: bool(decision.error)), _decided(lambda decision: decision.error)
+METHODS["allowed"] = _decision_method(lambda decision: decision.allowed)
+METHODS["reason"] = _decision_method(lambda decision: decision.reason)
+METHODS["errored"] = _decision_method(lambda decision: bool(decision.error))
+METHODS["error"] = _decision_method(lambda decision: decision.error)

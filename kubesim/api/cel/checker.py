@@ -1,6 +1,7 @@
 """The CEL type checker: assigns a type to each node and the matching overloads to each call.
 
-All errors are reported, in source order and with cel-go's messages.
+All errors are reported, in source order and with cel-go's messages. ``_Checker`` has one method for each kind of syntax node, named after
+the kind; ``parser.Node`` lists the kinds and their ``parts``. The argument ``names`` maps the variables in scope to their types.
 
 Upstream: cel-go checker/checker.go and errors.go.
 """
@@ -10,7 +11,7 @@ from typing import NamedTuple
 
 from kubesim.api.cel.declarations import FUNCTION_OVERLOADS, METHOD_OVERLOADS, OPERATORS, Overload
 from kubesim.api.cel.errors import CompileError
-from kubesim.api.cel.evaluation import TYPES, called, type_named
+from kubesim.api.cel.evaluation import TYPES, resolve_callee, type_named
 from kubesim.api.cel.literals import literal_errors
 from kubesim.api.cel.parser import SORTED, Node, parse
 from kubesim.api.cel.types import (
@@ -35,7 +36,7 @@ Fields = Callable[[Type, str], Type | None]
 Names = Mapping[str, Type]
 AUTHORIZER = "kubernetes.authorization.Authorizer"
 REQUEST_RESOURCE = Type("kubernetes.authorization.ResourceCheck")
-OPEN = Type("E")  # element type of an empty list or map: unifies with any type
+EMPTY_ELEMENT = Type("E")  # element type of an empty list or map: unifies with any type
 LITERALS: tuple[tuple[type, Type], ...] = ((bool, BOOL), (UInt, UINT), (int, INT), (float, DOUBLE), (str, STRING), (bytes, BYTES))
 
 
@@ -50,9 +51,9 @@ class Checked(NamedTuple):
 
 
 def check(source: str, variables: Names, fields: Fields, has_bind: bool = False) -> Checked:
-    """Check an expression; ``fields(type, name)`` gives the type of an object's field, or None. Raises CompileError with every error.
+    """Parse and type-check an expression. Raises CompileError with every error.
 
-    Only device selectors have ``cel.bind``.
+    ``fields(type, name)`` returns the type of an object's field, or None. ``has_bind`` allows ``cel.bind``, as in device selectors.
     """
     root = parse(source)
     checker = _Checker(source, fields, has_bind)
@@ -60,22 +61,22 @@ def check(source: str, variables: Names, fields: Fields, has_bind: bool = False)
     if not checker.errors:
         checker.errors += [CompileError(source, *each) for call in checker.calls for each in literal_errors(call, checker.types)]
     if checker.errors:
-        found = sorted(checker.errors, key=lambda error: error.place)
-        raise found[0] if len(found) == 1 else joined(found)
+        found = sorted(checker.errors, key=lambda error: error.position)
+        raise found[0] if len(found) == 1 else _combine_errors(found)
     return Checked(root, Bindings().resolved(type_), checker.types, checker.overloads, frozenset(checker.names & variables.keys()))
 
 
-def joined(errors: Sequence[CompileError]) -> CompileError:
+def _combine_errors(errors: Sequence[CompileError]) -> CompileError:
     """Combine several errors into one."""
-    whole = CompileError("", 0, "")
-    whole.args = ("\n".join(str(error) for error in errors),)
-    return whole
+    combined = CompileError("", 0, "")
+    combined.args = ("\n".join(str(error) for error in errors),)
+    return combined
 
 
 class _Checker:
     def __init__(self, source: str, fields: Fields, has_bind: bool) -> None:
         self._has_bind = has_bind
-        self._format_depth = 0  # the arguments of format() may mix types
+        self._format_depth = 0  # the number of enclosing format() calls, inside which a list may mix types
         self.calls: list[Node] = []
         self._source = source
         self._fields = fields
@@ -109,53 +110,53 @@ class _Checker:
         return self._fail(node, f"undeclared reference to '{name}' (in container '')")
 
     def _select(self, node: Node, names: Names) -> Type:
-        of, field, is_optional = node.parts
+        operand, field, is_optional = node.parts
         if name := type_named(node, names):
             return Type("type", (Type(name),))
-        found = self._field(node, self.type_of(of, names), field)
+        found = self._field(node, self.type_of(operand, names), field)
         if is_optional and found.name != "optional":
             return optional_of(found)
         return found
 
     def _has(self, node: Node, names: Names) -> Type:
-        of, field = node.parts
-        found = self._field(node, self.type_of(of, names), field)
+        operand, field = node.parts
+        found = self._field(node, self.type_of(operand, names), field)
         return ERROR if found == ERROR else BOOL
 
-    def _field(self, node: Node, of: Type, field: str) -> Type:
-        if of.name == "optional":
-            found = self._field(node, of.parameters[0], field)
+    def _field(self, node: Node, owner: Type, field: str) -> Type:
+        if owner.name == "optional":
+            found = self._field(node, owner.parameters[0], field)
             return found if found == ERROR else optional_of(found)
-        if of in (DYN, ERROR) or of.is_parameter:
-            return of if of != ERROR else ERROR
-        if of.name == "map":
-            return of.parameters[1]
-        if of.name == AUTHORIZER and field == "requestResource":
+        if owner in (DYN, ERROR) or owner.is_parameter:
+            return owner if owner != ERROR else ERROR
+        if owner.name == "map":
+            return owner.parameters[1]
+        if owner.name == AUTHORIZER and field == "requestResource":
             return REQUEST_RESOURCE
-        if of.name != "object":
-            return self._fail(node, f"type '{of}' does not support field selection")
-        known = self._fields(of, field)
-        return known if known is not None else self._fail(node, f"undefined field '{field}'")
+        if owner.name != "object":
+            return self._fail(node, f"type '{owner}' does not support field selection")
+        field_type = self._fields(owner, field)
+        return field_type if field_type is not None else self._fail(node, f"undefined field '{field}'")
 
     def _index(self, node: Node, names: Names) -> Type:
-        of, key, is_optional = node.parts
-        container, given = self.type_of(of, names), self.type_of(key, names)
-        if ERROR in (container, given):
+        operand, key, is_optional = node.parts
+        container, key_type = self.type_of(operand, names), self.type_of(key, names)
+        if ERROR in (container, key_type):
             return ERROR
         found: Type | None = None
         inner = container.parameters[0] if container.name == "optional" else container
-        if inner in (DYN,) or given == DYN:
+        if inner in (DYN,) or key_type == DYN:
             found = inner.parameters[-1] if inner.parameters else DYN
             self.overloads[id(node)] = ("index_list",) if inner.name == "list" else ("index_map",)
-        elif inner.name == "list" and given == INT:
+        elif inner.name == "list" and key_type == INT:
             found = inner.parameters[0]
             self.overloads[id(node)] = ("index_list",)
-        elif inner.name == "map" and Bindings().accepts(inner.parameters[0], given):
+        elif inner.name == "map" and Bindings().accepts(inner.parameters[0], key_type):
             found = inner.parameters[1]
             self.overloads[id(node)] = ("index_map",)
         if found is None:
             operator = "_[?_]" if is_optional else "_[_]"
-            return self._fail(node, f"found no matching overload for '{operator}' applied to '({container}, {given})'")
+            return self._fail(node, f"found no matching overload for '{operator}' applied to '({container}, {key_type})'")
         return optional_of(found) if is_optional or container.name == "optional" else found
 
     # ---- aggregates ----------------------------------------------------------------------------------------------------------
@@ -166,21 +167,22 @@ class _Checker:
             found = self.type_of(each, names)
             if is_optional and found.name == "optional":
                 found = found.parameters[0]
-            item = self._common(each, item, found)
-        return list_of(item if item is not None else OPEN)
+            item = self._element_type(each, item, found)
+        return list_of(item if item is not None else EMPTY_ELEMENT)
 
     def _map(self, node: Node, names: Names) -> Type:
         key: Type | None = None
         value: Type | None = None
         for each_key, each, is_optional in node.parts:
-            key = self._common(each_key, key, self.type_of(each_key, names))
+            key = self._element_type(each_key, key, self.type_of(each_key, names))
             found = self.type_of(each, names)
             if is_optional and found.name == "optional":
                 found = found.parameters[0]
-            value = self._common(each, value, found)
-        return map_of(key or OPEN, value or OPEN)
+            value = self._element_type(each, value, found)
+        return map_of(key or EMPTY_ELEMENT, value or EMPTY_ELEMENT)
 
-    def _common(self, node: Node, before: Type | None, found: Type) -> Type:
+    def _element_type(self, node: Node, before: Type | None, found: Type) -> Type:
+        """Return the element type of a list or map literal, given the type so far (``before``) and the next element's type."""
         if before is None or before == found:
             return found
         if ERROR in (before, found):
@@ -195,18 +197,18 @@ class _Checker:
 
     def _struct(self, node: Node, names: Names) -> Type:
         """Check an object literal. ``names`` holds the constructible types, keyed by the first segment of their names."""
-        name, given = node.parts
-        made = Type("object", (), name)
+        name, initializers = node.parts
+        struct_type = Type("object", (), name)
         is_known = names.get(name.partition(".")[0], DYN).name == "type"
-        found = made if is_known else self._fail(node, f"undeclared reference to '{name}' (in container '')")
-        for field, value, is_optional, place in given:
+        found = struct_type if is_known else self._fail(node, f"undeclared reference to '{name}' (in container '')")
+        for field, value, is_optional, position in initializers:
             type_ = self.type_of(value, names)
             if is_optional and type_.name == "optional":
                 type_ = type_.parameters[0]
-            wanted = (self._fields(made, field) if is_known else None) or DYN
+            wanted = (self._fields(struct_type, field) if is_known else None) or DYN
             if not Bindings().accepts(wanted, type_):
                 why = f"expected type of field '{field}' is '{wanted}' but provided type is '{type_}'"
-                self.errors.append(CompileError(self._source, place, why))
+                self.errors.append(CompileError(self._source, position, why))
         return found
 
     def _bind(self, node: Node, names: Names) -> Type:
@@ -218,35 +220,39 @@ class _Checker:
     # ---- calls ---------------------------------------------------------------------------------------------------------------
 
     def _call(self, node: Node, names: Names) -> Type:
-        (function, receiver), arguments = called(node, names), node.parts[2]
+        function, receiver = resolve_callee(node, names)
+        arguments = node.parts[2]
         self.calls.append(node)
         self._format_depth += function == "format"
-        given = [self.type_of(each, names) for each in ((receiver, *arguments) if receiver is not None else arguments)]
+        argument_types = [self.type_of(each, names) for each in ((receiver, *arguments) if receiver is not None else arguments)]
         self._format_depth -= function == "format"
         if receiver is None and node.parts[1] is not None and function not in FUNCTION_OVERLOADS:
             self._fail(node.parts[1], f"undeclared reference to '{function.partition('.')[0]}' (in container '')")
             return self._fail(node, f"undeclared reference to '{node.parts[0]}' (in container '')")
-        known = METHOD_OVERLOADS if receiver is not None else FUNCTION_OVERLOADS
+        overloads_by_name = METHOD_OVERLOADS if receiver is not None else FUNCTION_OVERLOADS
         if function not in FUNCTION_OVERLOADS and function not in METHOD_OVERLOADS:
             return self._fail(node, f"undeclared reference to '{function}' (in container '')")
-        if ERROR in given:
+        if ERROR in argument_types:
             return ERROR
-        return self._resolved(node, function, known.get(function, ()), given, receiver is not None)
+        return self._resolve_overloads(node, function, overloads_by_name.get(function, ()), argument_types, receiver is not None)
 
-    def _resolved(self, node: Node, function: str, overloads: Sequence[Overload], given: Sequence[Type], is_method: bool) -> Type:
+    def _resolve_overloads(
+        self, node: Node, function: str, overloads: Sequence[Overload], argument_types: Sequence[Type], is_method: bool
+    ) -> Type:
+        """Record the overloads that accept the argument types, and return their result type (dyn if they disagree)."""
         result: Type | None = None
         ids = []
         for overload in overloads:
             bindings = Bindings()
-            if len(overload.arguments) != len(given):
+            if len(overload.arguments) != len(argument_types):
                 continue
-            if not all(bindings.accepts(wanted, each) for wanted, each in zip(overload.arguments, given)):
+            if not all(bindings.accepts(wanted, each) for wanted, each in zip(overload.arguments, argument_types)):
                 continue
             found = bindings.resolved(overload.result)
             ids.append(overload.id)
             result = found if result is None or result == found else DYN
         if result is None:
-            texts = [str(each) for each in given]
+            texts = [str(each) for each in argument_types]
             shown = f"{texts[0]}.({', '.join(texts[1:])})" if is_method else f"({', '.join(texts)})"
             return self._fail(node, f"found no matching overload for '{OPERATORS.get(function, function)}' applied to '{shown}'")
         self.overloads[id(node)] = tuple(ids)
@@ -255,36 +261,37 @@ class _Checker:
     # ---- comprehensions ------------------------------------------------------------------------------------------------------
 
     def _comprehend(self, node: Node, names: Names) -> Type:
-        macro, of, variables, expressions = node.parts
-        container = self.type_of(of, names)
+        macro, operand, variables, expressions = node.parts
+        container = self.type_of(operand, names)
         if macro in ("optMap", "optFlatMap"):
-            return self._on_optional(node, container, variables[0], expressions[0], names)
-        bound = self._bound(of, container, len(variables))
-        inner = {**names, **dict(zip(variables, bound))}
-        found = [self.type_of(expression, inner) for expression in expressions]
-        if container == ERROR or ERROR in found:
+            return self._optional_macro(node, container, variables[0], expressions[0], names)
+        variable_types = self._loop_variable_types(operand, container, len(variables))
+        body_scope = {**names, **dict(zip(variables, variable_types))}
+        body_types = [self.type_of(expression, body_scope) for expression in expressions]
+        if container == ERROR or ERROR in body_types:
             return ERROR
         if macro in ("all", "exists"):
-            return self._predicate(node, "&&" if macro == "all" else "||", [BOOL, found[0]], BOOL)
+            return self._check_expansion(node, "&&" if macro == "all" else "||", [BOOL, body_types[0]], BOOL)
         if macro in ("exists_one", "existsOne"):
-            return self._predicate(node, "_?_:_", [found[0], INT, INT], BOOL)
+            return self._check_expansion(node, "_?_:_", [body_types[0], INT, INT], BOOL)
         if macro == "filter":
-            whole = list_of(bound[0])
-            return self._predicate(node, "_?_:_", [found[0], whole, whole], whole)
-        whole = map_of(bound[0], found[-1]) if macro == "transformMap" else list_of(found[-1])
+            result = list_of(variable_types[0])
+            return self._check_expansion(node, "_?_:_", [body_types[0], result, result], result)
+        result = map_of(variable_types[0], body_types[-1]) if macro == "transformMap" else list_of(body_types[-1])
         if macro == "transformMapEntry":
-            if found[-1].name not in ("map", "dyn"):
-                return self._fail(node, f"found no matching overload for 'cel.@mapInsert' applied to '(map(dyn, dyn), {found[-1]})'")
-            whole = found[-1] if found[-1].name == "map" else map_of(DYN, DYN)
-        return self._predicate(node, "_?_:_", [found[0], whole, whole], whole) if len(found) == 2 else whole
+            if body_types[-1].name not in ("map", "dyn"):
+                return self._fail(node, f"found no matching overload for 'cel.@mapInsert' applied to '(map(dyn, dyn), {body_types[-1]})'")
+            result = body_types[-1] if body_types[-1].name == "map" else map_of(DYN, DYN)
+        return self._check_expansion(node, "_?_:_", [body_types[0], result, result], result) if len(body_types) == 2 else result
 
-    def _predicate(self, node: Node, function: str, given: list[Type], result: Type) -> Type:
+    def _check_expansion(self, node: Node, function: str, argument_types: list[Type], result: Type) -> Type:
         """Type-check the implicit call that a macro expands to."""
-        found = self._resolved(node, function, FUNCTION_OVERLOADS[function], given, False)
+        found = self._resolve_overloads(node, function, FUNCTION_OVERLOADS[function], argument_types, False)
         self.overloads.pop(id(node), None)
         return ERROR if found == ERROR else result
 
-    def _bound(self, of: Node, container: Type, count: int) -> list[Type]:
+    def _loop_variable_types(self, operand: Node, container: Type, count: int) -> list[Type]:
+        """Return the types of a comprehension's ``count`` loop variables."""
         if container.name == "list":
             item = container.parameters[0]
             return [item] if count == 1 else [INT, item]
@@ -293,9 +300,9 @@ class _Checker:
         if container in (DYN, ERROR):
             return [container] * count
         why = f"expression of type '{container}' cannot be range of a comprehension (must be list, map, or dynamic)"
-        return [self._fail(of, why)] * count
+        return [self._fail(operand, why)] * count
 
-    def _on_optional(self, node: Node, container: Type, variable: str, expression: Node, names: Names) -> Type:
+    def _optional_macro(self, node: Node, container: Type, variable: str, expression: Node, names: Names) -> Type:
         if container.name != "optional" and container not in (DYN, ERROR):
             return self._fail(node, f"found no matching overload for 'hasValue' applied to '{container}.()'")
         inner = container.parameters[0] if container.parameters else container

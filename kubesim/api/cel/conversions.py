@@ -10,7 +10,7 @@ from typing import Any
 from kubesim.api import quantity as quantities
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.network import Address, Network
-from kubesim.api.cel.table import function, need
+from kubesim.api.cel.table import function, require_types
 from kubesim.api.cel.values import (
     INT_MAX,
     INT_MIN,
@@ -23,8 +23,8 @@ from kubesim.api.cel.values import (
     Timestamp,
     Type,
     UInt,
+    check_overflow,
     is_number,
-    ranged,
     type_of,
 )
 from kubesim.kernel.time import format_time, parse_go_duration, parse_time
@@ -38,10 +38,10 @@ def _int(value: Any) -> int:
         if not re.fullmatch(r"[+-]?\d+", value):
             raise CelError("type conversion error from 'string' to 'int'")
         value = int(value)
-    need(is_number(value))
+    require_types(is_number(value))
     if isinstance(value, float) and not INT_MIN <= value < INT_MAX:
         raise CelError("integer overflow")
-    return int(ranged(int(value), 0))
+    return int(check_overflow(int(value), 0))  # the 0 selects the range of a signed int
 
 
 @function("uint")
@@ -50,7 +50,7 @@ def _uint(value: Any) -> UInt:
         if not value.isdigit():
             raise CelError("type conversion error from 'string' to 'uint'")
         value = int(value)
-    need(is_number(value))
+    require_types(is_number(value))
     if not 0 <= value <= UINT_MAX:
         raise CelError("unsigned integer overflow")
     return UInt(int(value))
@@ -63,13 +63,13 @@ def _double(value: Any) -> float:
             return float(value)
         except ValueError:
             raise CelError("type conversion error from 'string' to 'double'") from None
-    need(is_number(value))
+    require_types(is_number(value))
     return float(value)
 
 
 @function("string")
 def text_of(value: Any) -> str:
-    """``string(value)``."""
+    """Convert a value to a string, as CEL's ``string()`` does."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
@@ -82,7 +82,7 @@ def text_of(value: Any) -> str:
         return f"{_float_text(value.ns / SECOND)}s"
     if isinstance(value, Address | Network | Type):
         return value.name if isinstance(value, Type) else str(value.value)
-    need(isinstance(value, str | int | Quantity))
+    require_types(isinstance(value, str | int | Quantity))
     return quantities.canonical(value.text) if isinstance(value, Quantity) else str(value)
 
 
@@ -98,9 +98,9 @@ def _bytes(value: Any) -> bytes:
 @function("bool")
 def _bool(value: Any) -> bool:
     if isinstance(value, str):
-        need(value in ("true", "false", "t", "f", "1", "0", "TRUE", "FALSE", "True", "False"))
+        require_types(value in ("true", "false", "t", "f", "1", "0", "TRUE", "FALSE", "True", "False"))
         return value.lower() in ("true", "t", "1")
-    need(isinstance(value, bool))
+    require_types(isinstance(value, bool))
     return bool(value)
 
 

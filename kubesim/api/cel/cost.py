@@ -1,36 +1,39 @@
-"""Static cost estimation of a type-checked CEL expression, with exactly upstream's results.
+"""Estimate the minimum and maximum cost of a type-checked CEL expression without running it, with exactly upstream's results.
 
-Macros cost as much as the comprehensions that cel-go expands them to. Comments give the expansions.
+``_Estimator`` has one method for each kind of syntax node, named after the kind; ``parser.Node`` lists the kinds and their ``parts``. Each
+returns the node's cost, the size of its value, and the value's path in the schema, which is used to look up unknown sizes. A macro costs as
+much as the comprehension that cel-go expands it to. Comments give the expansions, where ``accu`` is the accumulator.
 
 Upstream: cel-go checker/cost.go.
 """
 
 from collections.abc import Sequence
 
-from kubesim.api.cel.call_costs import OWN_SUM, Call, call_cost
+from kubesim.api.cel.call_costs import INCLUDES_ARGUMENT_COST, Call, call_cost
 from kubesim.api.cel.charges import LIST_BASE, MAP_BASE, STRUCT_BASE
 from kubesim.api.cel.checker import Checked
-from kubesim.api.cel.parser import Node, qualified
-from kubesim.api.cel.sizes import FREE, LIMIT, ONE, UNKNOWN, Path, Range, Sized, SizeOf
+from kubesim.api.cel.parser import Node, dotted_name
+from kubesim.api.cel.sizes import FREE, LIMIT, ONE, UNKNOWN, Estimate, Path, Range, SizeOf
 from kubesim.api.cel.types import SCALARS, Type
 
 __all__ = ["LIMIT", "Range", "estimate"]
 
-Locals = dict[str, Sized]
+Locals = dict[str, Estimate]  # the estimates for the variables that enclosing macros bind
 
 
 def estimate(checked: Checked, size_of: SizeOf) -> Range:
     """Estimate an expression's cost. ``size_of(path)`` returns the size bounds of a schema path, or None if unknown."""
-    return _Coster(checked, size_of).sized(checked.root, {}).cost
+    return _Estimator(checked, size_of).estimate_node(checked.root, {}).cost
 
 
-class _Coster:
+class _Estimator:
     def __init__(self, checked: Checked, size_of: SizeOf) -> None:
         self._checked = checked
         self._size_of = size_of
 
-    def sized(self, node: Node, local: Locals) -> Sized:
-        found: Sized = getattr(self, f"_{node.kind}")(node, local)
+    def estimate_node(self, node: Node, scope: Locals) -> Estimate:
+        """Estimate a node. If its size is not evident from the expression, take it from the schema, or use 1 for a scalar."""
+        found: Estimate = getattr(self, f"_{node.kind}")(node, scope)
         if found.size is not None:
             return found
         known = self._size_of(found.path) if found.path is not None else None
@@ -43,97 +46,100 @@ class _Coster:
 
     # ---- leaves and members --------------------------------------------------------------------------------------------------
 
-    def _literal(self, node: Node, local: Locals) -> Sized:
+    def _literal(self, node: Node, scope: Locals) -> Estimate:
         value = node.parts[0]
         size = len(value) if isinstance(value, str | bytes) else 1
-        return Sized(FREE, Range(size, size))
+        return Estimate(FREE, Range(size, size))
 
-    def _name(self, node: Node, local: Locals) -> Sized:
+    def _name(self, node: Node, scope: Locals) -> Estimate:
         name = node.parts[0]
-        found = local.get(name)
+        found = scope.get(name)
         if found is None:
-            return Sized(ONE, None, (name,))
+            return Estimate(ONE, None, (name,))
         size = self._size_of(found.path) if found.path is not None else None
-        return Sized(ONE, size or (None if _is_scalar(self._type(node)) else found.size), found.path, found.entries)
+        return Estimate(ONE, size or (None if _is_scalar(self._type(node)) else found.size), found.path, found.entries)
 
-    def _select(self, node: Node, local: Locals) -> Sized:
-        of, field, is_optional = node.parts
-        if id(of) not in self._checked.types:  # the name of a type
-            return Sized(ONE, None, (qualified(node),))
-        operand = self.sized(of, local)
+    def _select(self, node: Node, scope: Locals) -> Estimate:
+        operand_node, field, is_optional = node.parts
+        if id(operand_node) not in self._checked.types:  # the name of a type
+            return Estimate(ONE, None, (dotted_name(node),))
+        operand = self.estimate_node(operand_node, scope)
         if is_optional:
-            return Sized(operand.cost.plus(ONE), None)
-        is_charged = self._type(of).name in ("map", "object") or self._type(of).is_parameter
-        return Sized(operand.cost.plus(ONE) if is_charged else operand.cost, None, _below(operand, field))
+            return Estimate(operand.cost.plus(ONE), None)
+        is_charged = self._type(operand_node).name in ("map", "object") or self._type(operand_node).is_parameter
+        return Estimate(operand.cost.plus(ONE) if is_charged else operand.cost, None, _child_path(operand, field))
 
-    def _has(self, node: Node, local: Locals) -> Sized:
-        return Sized(self.sized(node.parts[0], local).cost, None)  # the presence test itself is free
+    def _has(self, node: Node, scope: Locals) -> Estimate:
+        return Estimate(self.estimate_node(node.parts[0], scope).cost, None)  # the presence test itself is free
 
-    def _index(self, node: Node, local: Locals) -> Sized:
-        of, key, is_optional = node.parts
-        operand, index = self.sized(of, local), self.sized(key, local)
+    def _index(self, node: Node, scope: Locals) -> Estimate:
+        operand_node, key, is_optional = node.parts
+        operand, index = self.estimate_node(operand_node, scope), self.estimate_node(key, scope)
         cost = ONE.plus(operand.cost).plus(index.cost)
         ids = self._checked.overloads.get(id(node), ())
-        if is_optional or not ids or self._type(of).name == "optional":
-            return Sized(cost, None)
-        path = _below(operand, "@items" if ids[0] == "index_list" else "@values")
-        return Sized(cost, operand.entries[1] if operand.entries is not None else None, path)
+        if is_optional or not ids or self._type(operand_node).name == "optional":
+            return Estimate(cost, None)
+        path = _child_path(operand, "@items" if ids[0] == "index_list" else "@values")
+        return Estimate(cost, operand.entries[1] if operand.entries is not None else None, path)
 
     # ---- aggregates ----------------------------------------------------------------------------------------------------------
 
-    def _list(self, node: Node, local: Locals) -> Sized:
-        items = [self.sized(item, local) for item, _ in node.parts]
+    def _list(self, node: Node, scope: Locals) -> Estimate:
+        items = [self.estimate_node(item, scope) for item, _ in node.parts]
         cost = Range(LIST_BASE, LIST_BASE)
-        size = Range(0, 0) if not items else Range(LIMIT, 0)
+        size = Range(0, 0) if not items else Range(LIMIT, 0)  # Range(LIMIT, 0) is empty, so the first union replaces it
         for item in items:
             cost, size = cost.plus(item.cost), size.union(item.size or UNKNOWN)
-        return Sized(cost, Range(len(items), len(items)), None, (ONE, size))
+        return Estimate(cost, Range(len(items), len(items)), None, (ONE, size))
 
-    def _map(self, node: Node, local: Locals) -> Sized:
+    def _map(self, node: Node, scope: Locals) -> Estimate:
         cost = Range(MAP_BASE, MAP_BASE)
         keys = values = Range(0, 0) if not node.parts else Range(LIMIT, 0)
         for key, value, _ in node.parts:
-            one, other = self.sized(key, local), self.sized(value, local)
-            cost = cost.plus(one.cost).plus(other.cost)
-            keys, values = keys.union(one.size or UNKNOWN), values.union(other.size or UNKNOWN)
-        return Sized(cost, Range(len(node.parts), len(node.parts)), None, (keys, values))
+            key_estimate, value_estimate = self.estimate_node(key, scope), self.estimate_node(value, scope)
+            cost = cost.plus(key_estimate.cost).plus(value_estimate.cost)
+            keys, values = keys.union(key_estimate.size or UNKNOWN), values.union(value_estimate.size or UNKNOWN)
+        return Estimate(cost, Range(len(node.parts), len(node.parts)), None, (keys, values))
 
-    def _struct(self, node: Node, local: Locals) -> Sized:
+    def _struct(self, node: Node, scope: Locals) -> Estimate:
         cost = Range(STRUCT_BASE, STRUCT_BASE)
         for _, value, _, _ in node.parts[1]:
-            cost = cost.plus(self.sized(value, local).cost)
-        return Sized(cost, None)
+            cost = cost.plus(self.estimate_node(value, scope).cost)
+        return Estimate(cost, None)
 
-    def _bind(self, node: Node, local: Locals) -> Sized:
+    def _bind(self, node: Node, scope: Locals) -> Estimate:
         """``cel.bind``: a loop over an empty list that initializes its variable."""
         name, value, body = node.parts
-        given = self.sized(value, local)
-        found = self.sized(body, {**local, name: given})
-        return found._replace(cost=found.cost.plus(given.cost).plus(Range(LIST_BASE, LIST_BASE)), path=None)
+        initializer = self.estimate_node(value, scope)
+        found = self.estimate_node(body, {**scope, name: initializer})
+        return found._replace(cost=found.cost.plus(initializer.cost).plus(Range(LIST_BASE, LIST_BASE)), path=None)
 
     # ---- calls ---------------------------------------------------------------------------------------------------------------
 
-    def _call(self, node: Node, local: Locals) -> Sized:
+    def _call(self, node: Node, scope: Locals) -> Estimate:
         function, receiver, arguments = node.parts
         if receiver is not None and id(receiver) not in self._checked.types:  # a function namespace, not a value
             function, receiver = f"{receiver.parts[0]}.{function}", None
-        given = [self.sized(each, local) for each in arguments]
+        operands = [self.estimate_node(each, scope) for each in arguments]
         if function == "dyn" and receiver is None:
-            return Sized(ONE.plus(given[0].cost), given[0].size, None, given[0].entries)
-        target = self.sized(receiver, local) if receiver is not None else None
-        spent = FREE
-        for each in given:
-            spent = spent.plus(each.cost)
-        types, item = [self._type(each) for each in arguments], self._item(receiver, target)
-        cost, size, entries = Range(LIMIT, 0), None, None
+            return Estimate(ONE.plus(operands[0].cost), operands[0].size, None, operands[0].entries)
+        target = self.estimate_node(receiver, scope) if receiver is not None else None
+        arguments_cost = FREE
+        for each in operands:
+            arguments_cost = arguments_cost.plus(each.cost)
+        types = [self._type(each) for each in arguments]
+        item = self._receiver_item(receiver, target)
+        cost, size, entries = Range(LIMIT, 0), None, None  # these become the union over all candidate overloads
         for overload in self._checked.overloads.get(id(node), ()):
-            charge = call_cost(Call(function, overload, target, given, arguments, types, item))
-            cost, entries = cost.union(charge.cost if overload in OWN_SUM else charge.cost.plus(spent)), charge.entries or entries
+            charge = call_cost(Call(function, overload, target, operands, arguments, types, item))
+            cost = cost.union(charge.cost if overload in INCLUDES_ARGUMENT_COST else charge.cost.plus(arguments_cost))
+            entries = charge.entries or entries
             if charge.size is not None:
                 size = charge.size if size is None else size.union(charge.size)
-        return Sized(cost if target is None else cost.plus(target.cost), size, None, entries)
+        return Estimate(cost if target is None else cost.plus(target.cost), size, None, entries)
 
-    def _item(self, receiver: Node | None, target: Sized | None) -> tuple[Type, Range] | None:
+    def _receiver_item(self, receiver: Node | None, target: Estimate | None) -> tuple[Type, Range] | None:
+        """Return the element type and element size of a call's receiver, or None if it is not a container."""
         if receiver is None or target is None or not self._type(receiver).parameters:
             return None
         known = self._size_of((*target.path, "@items")) if target.path is not None else None
@@ -141,58 +147,61 @@ class _Coster:
 
     # ---- comprehensions ------------------------------------------------------------------------------------------------------
 
-    def _comprehend(self, node: Node, local: Locals) -> Sized:
-        macro, of, variables, expressions = node.parts
-        container = self.sized(of, local)
+    def _comprehend(self, node: Node, scope: Locals) -> Estimate:
+        macro, operand_node, variables, expressions = node.parts
+        container = self.estimate_node(operand_node, scope)
         if macro in ("optMap", "optFlatMap"):
-            return self._on_optional(macro, of, container, variables[0], expressions[0], local)
-        is_list = self._type(of).name == "list"
-        inner = {**local, **self._variables(container, variables, is_list)}
-        found = [self.sized(expression, inner) for expression in expressions]
-        first = found[0].cost
+            return self._optional_macro(macro, operand_node, container, variables[0], expressions[0], scope)
+        is_list = self._type(operand_node).name == "list"
+        body_variables = {**scope, **self._loop_variables(container, variables, is_list)}
+        bodies = [self.estimate_node(expression, body_variables) for expression in expressions]
+        first_cost = bodies[0].cost  # the predicate, if the macro has one
         count = container.size if container.size is not None else UNKNOWN
         if macro in ("all", "exists"):
             # @not_strictly_false(accu), negated for exists; then accu && predicate, which costs at least the accumulator
             loop = Range(2, 2) if macro == "all" else Range(3, 3)
-            each = loop.plus(Range(1, min(1 + first.most, LIMIT)))
-            return Sized(container.cost.plus(ONE).plus(count.times(each)), ONE)
+            iteration_cost = loop.plus(Range(1, min(1 + first_cost.most, LIMIT)))
+            return Estimate(container.cost.plus(ONE).plus(count.times(iteration_cost)), ONE)
         if macro in ("exists_one", "existsOne"):
-            each = first.plus(Range(1, 2))  # predicate ? accu + 1 : accu
-            return Sized(container.cost.plus(Range(2, 2)).plus(count.times(each)), ONE)  # accu == 1
+            iteration_cost = first_cost.plus(Range(1, 2))  # predicate ? accu + 1 : accu
+            return Estimate(container.cost.plus(Range(2, 2)).plus(count.times(iteration_cost)), ONE)  # accu == 1
         appended = Range(2 + LIST_BASE, 2 + LIST_BASE)  # accu + [item]
         if macro == "filter":
-            each = first.plus(Range(1, appended.most + 1))
+            iteration_cost = first_cost.plus(Range(1, appended.most + 1))
         else:
-            each = found[-1].cost.plus({"transformMap": Range(3, 3), "transformMapEntry": Range(2, 2)}.get(macro, appended))
-            each = first.plus(Range(1, each.most)) if len(found) == 2 else each
-        start = MAP_BASE if macro.startswith("transformMap") else LIST_BASE
-        cost = container.cost.plus(Range(start, start)).plus(ONE).plus(count.times(each))
+            iteration_cost = bodies[-1].cost.plus({"transformMap": Range(3, 3), "transformMapEntry": Range(2, 2)}.get(macro, appended))
+            iteration_cost = first_cost.plus(Range(1, iteration_cost.most)) if len(bodies) == 2 else iteration_cost
+        initial_cost = MAP_BASE if macro.startswith("transformMap") else LIST_BASE
+        cost = container.cost.plus(Range(initial_cost, initial_cost)).plus(ONE).plus(count.times(iteration_cost))
         if macro.startswith("transformMap"):
-            return Sized(cost, count)
-        item = self._variable_size(inner[variables[0]], self._type(node)) if macro == "filter" else found[-1].known
-        return Sized(cost, count, None, (ONE, FREE.union(item)))
+            return Estimate(cost, count)
+        item = self._variable_size(body_variables[variables[0]], self._type(node)) if macro == "filter" else bodies[-1].size_bounds
+        return Estimate(cost, count, None, (ONE, FREE.union(item)))
 
-    def _variable_size(self, variable: Sized, whole: Type) -> Range:
-        is_scalar = bool(whole.parameters) and _is_scalar(whole.parameters[0])
-        return self._size_of(variable.path or ()) or (ONE if is_scalar else variable.known)
+    def _variable_size(self, variable: Estimate, list_type: Type) -> Range:
+        is_scalar = bool(list_type.parameters) and _is_scalar(list_type.parameters[0])
+        return self._size_of(variable.path or ()) or (ONE if is_scalar else variable.size_bounds)
 
-    def _variables(self, container: Sized, variables: Sequence[str], is_list: bool) -> Locals:
+    def _loop_variables(self, container: Estimate, variables: Sequence[str], is_list: bool) -> Locals:
+        """Return the estimates for a comprehension's loop variables."""
         sizes = container.entries or (None, None)
-        key = Sized(FREE, sizes[0], _below(container, "@indices" if is_list else "@keys"))
-        value = Sized(FREE, sizes[1], _below(container, "@items" if is_list else "@values"))
+        key = Estimate(FREE, sizes[0], _child_path(container, "@indices" if is_list else "@keys"))
+        value = Estimate(FREE, sizes[1], _child_path(container, "@items" if is_list else "@values"))
         return dict(zip(variables, (value,) if is_list and len(variables) == 1 else (key, value)))
 
-    def _on_optional(self, macro: str, of: Node, container: Sized, variable: str, expression: Node, local: Locals) -> Sized:
-        """``of.hasValue() ? optional.of(cel.bind(variable, of.value(), expression)) : optional.none()``."""
-        found = self.sized(expression, {**local, variable: Sized(FREE, None)})
-        value = ONE.plus(container.cost)
-        bound = value.plus(Range(LIST_BASE, LIST_BASE)).plus(found.cost)
-        chosen = bound.plus(ONE) if macro == "optMap" else bound
-        return Sized(value.plus(chosen.union(ONE)), None)
+    def _optional_macro(
+        self, macro: str, operand_node: Node, container: Estimate, variable: str, expression: Node, scope: Locals
+    ) -> Estimate:
+        """Estimate ``x.hasValue() ? optional.of(cel.bind(variable, x.value(), expression)) : optional.none()``."""
+        body = self.estimate_node(expression, {**scope, variable: Estimate(FREE, None)})
+        unwrap_cost = ONE.plus(container.cost)
+        bind_cost = unwrap_cost.plus(Range(LIST_BASE, LIST_BASE)).plus(body.cost)
+        present_cost = bind_cost.plus(ONE) if macro == "optMap" else bind_cost
+        return Estimate(unwrap_cost.plus(present_cost.union(ONE)), None)
 
 
-def _below(operand: Sized, step: str) -> Path:
-    """Upstream also extends a path that is missing. The result has one step, and so gets the size of ``self``."""
+def _child_path(operand: Estimate, step: str) -> Path:
+    """Extend an operand's schema path. As in upstream, a missing path becomes a one-step path, which has the size of ``self``."""
     return (*(operand.path or ()), step)
 
 

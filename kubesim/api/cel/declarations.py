@@ -1,7 +1,9 @@
-"""The overloads of CEL's functions: argument types, result type, and the overload ID used for cost lookup.
+"""The signatures of CEL's functions for the type checker: argument types, result type, and the overload ID used for cost lookup.
 
-``name: id (types) type; ...`` for functions, ``.name:`` for methods, whose first type is the receiver's. Upstream: cel-go
-common/stdlib/standard.go and ext, apiserver/pkg/cel/library.
+A line of the table reads ``name: id (argument types) result type; ...``. A name that starts with a dot is a method, whose first argument is
+the receiver. ``A`` and ``B`` are type parameters.
+
+Upstream: cel-go common/stdlib/standard.go and ext, apiserver/pkg/cel/library.
 """
 
 import re
@@ -169,7 +171,7 @@ _OVERLOAD = re.compile(r"\s*(\w+) \((.*)\) (\S.*)\Z")
 _ARGUMENT = re.compile(r"(?:[^,()]|\([^()]*(?:\([^()]*\)[^()]*)*\))+")
 _ORDERED = ("bool", "bytes", "double", "duration", "int", "string", "timestamp", "uint")
 _NUMBERS = ("int", "uint", "double")
-_CHARGED = {"int": "int64", "uint": "uint64"}
+_ID_NAMES = {"int": "int64", "uint": "uint64"}  # how overload IDs spell these types
 
 
 def _comparisons(name: str) -> tuple[Overload, ...]:
@@ -177,24 +179,24 @@ def _comparisons(name: str) -> tuple[Overload, ...]:
     pairs = [(each, each) for each in _ORDERED] + [(one, other) for one in _NUMBERS for other in _NUMBERS if one != other]
     return tuple(
         Overload(
-            f"{name}_{_CHARGED.get(one, one)}" + (f"_{_CHARGED.get(other, other)}" if one != other else ""),
+            f"{name}_{_ID_NAMES.get(one, one)}" + (f"_{_ID_NAMES.get(other, other)}" if one != other else ""),
             (parse_type(one), parse_type(other)), parse_type("bool"),
         )
         for one, other in pairs
     )  # fmt: skip
 
 
-_SHORT = {"quantity": "kubernetes.Quantity", "semver": "kubernetes.Semver", "authz.": "kubernetes.authorization."}
+_ABBREVIATIONS = {"quantity": "kubernetes.Quantity", "semver": "kubernetes.Semver", "authz.": "kubernetes.authorization."}
 _SHORT_NAME = re.compile(r"\bquantity\b|\bsemver\b|\bauthz\.")
 
 
-def _typed(text: str) -> Type:
+def _parse_table_type(text: str) -> Type:
     """Parse a type from the table, expanding its abbreviations."""
-    return parse_type(_SHORT_NAME.sub(lambda match: _SHORT[match[0]], text))
+    return parse_type(_SHORT_NAME.sub(lambda match: _ABBREVIATIONS[match[0]], text))
 
 
-def _generated() -> list[str]:
-    """The lines for functions with one overload for each type of item, and for the named formats."""
+def _generated_lines() -> list[str]:
+    """Return more table lines: for the list methods that have one overload per item type, and for the named formats."""
     templates = {
         ".isSorted": ("list_T_is_sorted (list(T)) bool", _ORDERED),
         ".min": ("list_T_min (list(T)) T", _ORDERED),
@@ -207,17 +209,17 @@ def _generated() -> list[str]:
     return lines + [f"format.{name}: format_{name} () kubernetes.NamedFormat" for name in FORMATS]
 
 
-def _read() -> tuple[dict[str, tuple[Overload, ...]], dict[str, tuple[Overload, ...]]]:
+def _parse_table() -> tuple[dict[str, tuple[Overload, ...]], dict[str, tuple[Overload, ...]]]:
     functions: dict[str, tuple[Overload, ...]] = {}
     methods: dict[str, tuple[Overload, ...]] = {}
-    for line in (*_TABLE.strip().splitlines(), *_generated()):
-        name, _, given = line.partition(": ")
+    for line in (*_TABLE.strip().splitlines(), *_generated_lines()):
+        name, _, signatures = line.partition(": ")
         found = []
-        for text in given.split(";"):
+        for text in signatures.split(";"):
             match = _OVERLOAD.match(text)
             assert match is not None, line
-            arguments = tuple(_typed(each.strip()) for each in _ARGUMENT.findall(match[2]) if each.strip())
-            found.append(Overload(match[1], arguments, _typed(match[3])))
+            arguments = tuple(_parse_table_type(each.strip()) for each in _ARGUMENT.findall(match[2]) if each.strip())
+            found.append(Overload(match[1], arguments, _parse_table_type(match[3])))
         (methods if name.startswith(".") else functions)[name.removeprefix(".")] = tuple(found)
     for sign, name in (("<", "less"), ("<=", "less_equals"), (">", "greater"), (">=", "greater_equals")):
         functions[sign] = _comparisons(name)
@@ -226,8 +228,8 @@ def _read() -> tuple[dict[str, tuple[Overload, ...]], dict[str, tuple[Overload, 
 
 FUNCTION_OVERLOADS: Mapping[str, tuple[Overload, ...]]
 METHOD_OVERLOADS: Mapping[str, tuple[Overload, ...]]
-FUNCTION_OVERLOADS, METHOD_OVERLOADS = _read()
-OPERATORS = {  # their names in error messages
+FUNCTION_OVERLOADS, METHOD_OVERLOADS = _parse_table()
+OPERATORS = {  # operator -> its name in error messages
     "!_": "!_", "-_": "-_", "in": "@in", "_?_:_": "_?_:_", "&&": "_&&_", "||": "_||_",
     **{sign: f"_{sign}_" for sign in ("==", "!=", "<", "<=", ">", ">=", "+", "-", "*", "/", "%")},
 }  # fmt: skip

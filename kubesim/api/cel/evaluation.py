@@ -1,8 +1,10 @@
 """Compile a CEL syntax tree into Python closures of the form ``(scope) -> value``.
 
+A scope is a dict of variables. Its entry ``scope[""]`` is a one-item list with the cost so far, to which each closure adds by cel-go's
+rules: an identifier or field access costs 1, constants are folded and free, and a macro costs as much as its expansion.
+
 ``&&``, ``||``, ``all`` and ``exists`` ignore an error if another operand determines the result. An unknown variable or function is a
-CompileError; types are checked at run time. Each closure adds its cost to the counter in ``scope[""]``, by cel-go's rules: an identifier or
-field access costs 1, constants are folded and free, and a macro costs as much as its expansion.
+CompileError; types are checked at run time.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -15,7 +17,7 @@ from kubesim.api.cel.errors import CelError, CompileError
 from kubesim.api.cel.functions import FUNCTIONS, METHODS
 from kubesim.api.cel.loops import comprehension
 from kubesim.api.cel.members import member, optional_member
-from kubesim.api.cel.parser import Node, parse, qualified
+from kubesim.api.cel.parser import Node, dotted_name, parse
 from kubesim.api.cel.values import INT_MAX, NONE, Optional, Struct, Type
 
 Scope = dict[str, Any]
@@ -64,13 +66,13 @@ def compile_expression(source: str, variables: Collection[str]) -> Program:
 
 
 def type_named(node: Node, variables: Collection[str]) -> str:
-    """The type that a chain of names such as ``net.IP`` stands for, if any."""
-    name = qualified(node)
+    """Return the dotted name of a node, such as ``net.IP``, if it names a type and no variable shadows it. Otherwise return ""."""
+    name = dotted_name(node)
     return name if name in TYPES and name.partition(".")[0] not in variables else ""
 
 
-def called(node: Node, variables: Collection[str]) -> tuple[str, Node | None]:
-    """The function of a call and its receiver, which is None for one such as ``sets.contains``."""
+def resolve_callee(node: Node, variables: Collection[str]) -> tuple[str, Node | None]:
+    """Return a call's function name and receiver node. A namespaced function such as ``sets.contains`` has no receiver."""
     function, receiver, _ = node.parts
     word = receiver.parts[0] if receiver is not None and receiver.kind == "name" else ""
     if word in NAMESPACED and (word not in variables or f"{word}.{function}" in FUNCTIONS):
@@ -90,6 +92,8 @@ def _is_constant(node: Node) -> bool:
 
 
 class _Compiler:
+    """Has one method for each kind of ``Node``, named after the kind. ``names`` are the variables in scope."""
+
     def __init__(self, source: str) -> None:
         self._source = source
 
@@ -109,7 +113,8 @@ class _Compiler:
             raise CompileError(self._source, node.position, "invalid int literal")
         return lambda scope: value
 
-    # ---- identifiers and field access: a chain is one attribute, which costs 1 (``own``) plus its members ----
+    # ---- identifiers and field access ----------------------------------------------------------------------------------------
+    # cel-go treats a chain such as ``a.b[c]`` as one "attribute", which costs ``base_cost`` (1) once, plus 1 for each field or index.
 
     def _name(self, node: Node, names: frozenset[str]) -> Closure:
         name = node.parts[0]
@@ -125,31 +130,31 @@ class _Compiler:
             return lambda scope: found
         raise CompileError(self._source, node.position, f"undeclared reference to '{name}' (in container '')")
 
-    def _attribute(self, node: Node, names: frozenset[str], own: int) -> tuple[Closure, int]:
+    def _attribute(self, node: Node, names: frozenset[str], base_cost: int) -> tuple[Closure, int]:
         """Compile the operand of a field access. Returns its closure and the attribute cost not yet counted."""
         if node.kind == "name" and node.parts[0] in names:
-            return itemgetter(node.parts[0]), own
+            return itemgetter(node.parts[0]), base_cost
         if node.kind == "select":
-            return self._select(node, names, own), 0
+            return self._select(node, names, base_cost), 0
         if node.kind == "index":
-            return self._index(node, names, own), 0
-        is_choice = node.kind == "call" and node.parts[0] == "_?_:_"
-        return self.compile(node, names), 0 if is_choice else own
+            return self._index(node, names, base_cost), 0
+        is_conditional = node.kind == "call" and node.parts[0] == "_?_:_"
+        return self.compile(node, names), 0 if is_conditional else base_cost
 
-    def _select(self, node: Node, names: frozenset[str], own: int = 1) -> Closure:
-        of, field, is_optional = node.parts
+    def _select(self, node: Node, names: frozenset[str], base_cost: int = 1) -> Closure:
+        operand, field, is_optional = node.parts
         if name := type_named(node, names):
             return self._name(Node("name", (name,), node.position), names)
         if is_optional:
-            return _optionally(*self._attribute(of, names, own), lambda scope: field)
+            return _optional_access(*self._attribute(operand, names, base_cost), lambda scope: field)
         fields = [field]
-        while of.kind == "select" and not of.parts[2]:
-            of, field, _ = of.parts
+        while operand.kind == "select" and not operand.parts[2]:  # merge a chain of non-optional selections into one closure
+            operand, field, _ = operand.parts
             fields.insert(0, field)
-        get, own = self._attribute(of, names, own)
+        get, base_cost = self._attribute(operand, names, base_cost)
 
         def select(scope: Scope) -> Any:
-            value, cost = get(scope), own
+            value, cost = get(scope), base_cost
             try:
                 for name in fields:
                     if value is NONE:
@@ -163,8 +168,8 @@ class _Compiler:
         return select
 
     def _has(self, node: Node, names: frozenset[str]) -> Closure:
-        of, field = node.parts
-        get, cost = self._attribute(of, names, 1)
+        operand, field = node.parts
+        get, cost = self._attribute(operand, names, 1)
 
         def has(scope: Scope) -> bool:
             value = get(scope)
@@ -177,12 +182,12 @@ class _Compiler:
 
         return has
 
-    def _index(self, node: Node, names: frozenset[str], own: int = 1) -> Closure:
-        of, key, is_optional = node.parts
-        get, cost = self._attribute(of, names, own)
+    def _index(self, node: Node, names: frozenset[str], base_cost: int = 1) -> Closure:
+        operand, key, is_optional = node.parts
+        get, cost = self._attribute(operand, names, base_cost)
         get_key, _ = self._attribute(key, names, 0)
         if is_optional:
-            return _optionally(get, cost, get_key)
+            return _optional_access(get, cost, get_key)
 
         def index(scope: Scope) -> Any:
             value = get(scope)
@@ -204,7 +209,7 @@ class _Compiler:
             for item, is_optional in items:
                 value = item(scope)
                 if is_optional:
-                    found.extend(_present(value))
+                    found.extend(_optional_contents(value))
                 else:
                     found.append(value)
             return found
@@ -225,17 +230,17 @@ class _Compiler:
                     raise CelError(f"insert failed: key {key} already exists")
                 if not is_optional:
                     found[key] = value
-                elif _present(value):
+                elif _optional_contents(value):
                     found[key] = value.values[0]
             return found
 
         return make
 
     def _struct(self, node: Node, names: frozenset[str]) -> Closure:
-        name, given = node.parts
+        name, initializers = node.parts
         if name != PATCH and name.partition(".")[0] != OBJECT:
             raise CompileError(self._source, node.position, f"undeclared reference to '{name}' (in container '')")
-        fields = [(field, self.compile(value, names), is_optional) for field, value, is_optional, _ in given]
+        fields = [(field, self.compile(value, names), is_optional) for field, value, is_optional, _ in initializers]
 
         def make(scope: Scope) -> Struct:
             scope[""][0] += STRUCT_BASE
@@ -244,7 +249,7 @@ class _Compiler:
                 value = get(scope)
                 if not is_optional:
                     found[field] = value
-                elif _present(value):
+                elif _optional_contents(value):
                     found[field] = value.values[0]
             return found
 
@@ -256,39 +261,39 @@ class _Compiler:
         return lambda scope: run({**scope, name: get(scope)})
 
     def _comprehend(self, node: Node, names: frozenset[str]) -> Closure:
-        macro, of, variables, expressions = node.parts
+        macro, operand, variables, expressions = node.parts
         inner = [self.compile(expression, names | set(variables)) for expression in expressions]
-        return comprehension(macro, self.compile(of, names), variables, inner)
+        return comprehension(macro, self.compile(operand, names), variables, inner)
 
     # ---- calls ---------------------------------------------------------------------------------------------------------------
 
     def _call(self, node: Node, names: frozenset[str]) -> Closure:
         function, receiver, arguments = node.parts
         if function == "_?_:_":
-            return _choice(self.compile(arguments[0], names), *(self._attribute(branch, names, 0)[0] for branch in arguments[1:]))
+            return _conditional(self.compile(arguments[0], names), *(self._attribute(branch, names, 0)[0] for branch in arguments[1:]))
         if function in ("&&", "||"):
-            return _either(function == "||", [self.compile(argument, names) for argument in arguments])
-        function, receiver = called(node, names)
+            return _logical_operator(function == "||", [self.compile(argument, names) for argument in arguments])
+        function, receiver = resolve_callee(node, names)
         parts = [self.compile(argument, names) for argument in arguments]
-        known = FUNCTIONS if receiver is None else METHODS
-        if function not in known:
+        registry = FUNCTIONS if receiver is None else METHODS
+        if function not in registry:
             raise CompileError(self._source, node.position, f"undeclared reference to '{function}' (in container '')")
         if receiver is not None:
             parts.insert(0, self.compile(receiver, names))
             if function in ("or", "orValue") and len(parts) == 2:
-                return _otherwise(function == "or", *parts)
-        is_free = function == "in" and len(arguments) == 2 and _is_set(arguments[1])
-        return _application(known[function], parts, (lambda *_: 0) if is_free else CHARGES.get(function))
+                return _optional_fallback(function == "or", *parts)
+        is_free = function == "in" and len(arguments) == 2 and _is_constant_set(arguments[1])
+        return _function_call(registry[function], parts, (lambda *_: 0) if is_free else CHARGES.get(function))
 
 
-def _present(value: Any) -> Sequence[Any]:
-    """The value of an optional entry, or none."""
+def _optional_contents(value: Any) -> Sequence[Any]:
+    """Return the contents of an optional as a sequence of zero or one values. Raise CelError if ``value`` is not an optional."""
     if not isinstance(value, Optional):
         raise CelError("cannot initialize optional entry from non-optional value")
     return value.values
 
 
-def _optionally(get: Closure, cost: int, get_key: Closure) -> Closure:
+def _optional_access(get: Closure, cost: int, get_key: Closure) -> Closure:
     """``a.?b`` and ``a[?b]``. An absent member costs nothing."""
 
     def find(scope: Scope) -> Optional:
@@ -299,16 +304,16 @@ def _optionally(get: Closure, cost: int, get_key: Closure) -> Closure:
     return find
 
 
-def _is_set(node: Node) -> bool:
+def _is_constant_set(node: Node) -> bool:
     """Whether the right side of ``in`` is a list of constants of one type, which cel-go turns into a set lookup."""
     values = [item.parts[0] for item, _ in node.parts if item.kind == "literal"] if node.kind == "list" else []
     return bool(values) and len(values) == len(node.parts) and len(set(map(type, values))) == 1 and values[0] is not None
 
 
-def _application(apply: Callable[..., Any], parts: Sequence[Closure], charge: Callable[..., int] | None) -> Closure:
+def _function_call(apply: Callable[..., Any], parts: Sequence[Closure], charge: Callable[..., int] | None) -> Closure:
     """Compile a call. With two arguments, both are evaluated and the call is charged even if one of them fails."""
 
-    def applied(scope: Scope, *values: Any) -> Any:
+    def charge_and_call(scope: Scope, *values: Any) -> Any:
         try:
             scope[""][0] += 1 if charge is None else charge(*values)
             if charge is not None and scope[""][0] > CALL_COST_MAX:  # before the work is done
@@ -322,7 +327,7 @@ def _application(apply: Callable[..., Any], parts: Sequence[Closure], charge: Ca
             raise CelError(f"invalid argument: {error}") from error
 
     if len(parts) != 2:
-        return lambda scope: applied(scope, *(part(scope) for part in parts))
+        return lambda scope: charge_and_call(scope, *(part(scope) for part in parts))
     first, second = parts
 
     def call(scope: Scope) -> Any:
@@ -338,41 +343,45 @@ def _application(apply: Callable[..., Any], parts: Sequence[Closure], charge: Ca
         except CelError:
             scope[""][0] += 1
             raise
-        return applied(scope, left, right)
+        return charge_and_call(scope, left, right)
 
     return call
 
 
-def _choice(first: Closure, second: Closure, third: Closure) -> Closure:
+def _conditional(get_condition: Closure, if_true: Closure, if_false: Closure) -> Closure:
     def choose(scope: Scope) -> Any:
-        condition = first(scope)
+        condition = get_condition(scope)
         if not isinstance(condition, bool):
             raise CelError("no such overload")
-        return second(scope) if condition else third(scope)
+        return if_true(scope) if condition else if_false(scope)
 
     return choose
 
 
-def _either(decides: bool, parts: Sequence[Closure]) -> Closure:
-    def either(scope: Scope) -> bool:
+def _logical_operator(short_circuit_value: bool, operands: Sequence[Closure]) -> Closure:
+    """Build ``||`` (``short_circuit_value`` is True) or ``&&`` (False).
+
+    An operand equal to ``short_circuit_value`` determines the result, even if another operand fails.
+    """
+    def evaluate_operands(scope: Scope) -> bool:
         error: CelError | None = None
-        for part in parts:
+        for part in operands:
             try:
                 value = part(scope)
-                if value is decides:
-                    return decides
+                if value is short_circuit_value:
+                    return short_circuit_value
                 if not isinstance(value, bool):
                     raise CelError("no such overload")
             except CelError as found:
                 error = error or found
         if error is not None:
             raise error
-        return not decides
+        return not short_circuit_value
 
-    return either
+    return evaluate_operands
 
 
-def _otherwise(is_optional: bool, first: Closure, second: Closure) -> Closure:
+def _optional_fallback(is_optional: bool, first: Closure, second: Closure) -> Closure:
     """``or`` and ``orValue``: the second operand is evaluated only if the first is empty."""
 
     def choose(scope: Scope) -> Any:

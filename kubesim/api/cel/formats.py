@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from kubesim.api import names
 from kubesim.api.cel.network import is_url
-from kubesim.api.cel.table import FUNCTIONS, function, method, need
+from kubesim.api.cel.table import FUNCTIONS, function, method, require_types
 from kubesim.api.cel.values import NONE, Optional
 from kubesim.kernel.time import parse_time
 
@@ -22,12 +22,14 @@ class Format(NamedTuple):
     pattern_size: int
 
 
-def _prefix(check: names.Check) -> Callable[[str], list[str]]:
+def _prefix_check(check: names.Check) -> Callable[[str], list[str]]:
+    """Adapt a name check to a ``generateName`` prefix, which may end with a dash."""
     return lambda text: check(text[:-2] + "a" if len(text) > 1 and text.endswith("-") else text)
 
 
-def _or_else(test: Callable[[str], object], complaint: str) -> Callable[[str], list[str]]:
-    return lambda text: [] if test(text) else [complaint.format(text)]
+def _predicate_check(test: Callable[[str], object], message: str) -> Callable[[str], list[str]]:
+    """Turn a predicate into a check that returns the message ``message``, formatted with the text, if the predicate fails."""
+    return lambda text: [] if test(text) else [message.format(text)]
 
 
 def _is_time(text: str) -> bool:
@@ -43,15 +45,15 @@ FORMATS = {
     "dns1123Subdomain": Format(names.check_dns_subdomain, 60),
     "dns1035Label": Format(names.check_dns_1035_label, 30),
     "qualifiedName": Format(names.check_qualified_name, 60),
-    "dns1123LabelPrefix": Format(_prefix(names.check_dns_label), 30),
-    "dns1123SubdomainPrefix": Format(_prefix(names.check_dns_subdomain), 60),
-    "dns1035LabelPrefix": Format(_prefix(names.check_dns_1035_label), 30),
+    "dns1123LabelPrefix": Format(_prefix_check(names.check_dns_label), 30),
+    "dns1123SubdomainPrefix": Format(_prefix_check(names.check_dns_subdomain), 60),
+    "dns1035LabelPrefix": Format(_prefix_check(names.check_dns_1035_label), 30),
     "labelValue": Format(names.check_label_value, 40),
-    "uri": Format(_or_else(is_url, 'parse "{}": invalid URI for request'), 1103),
-    "uuid": Format(_or_else(UUID.fullmatch, "does not match the UUID format"), 70),
-    "byte": Format(_or_else(BASE64.fullmatch, "invalid base64"), 84),
-    "date": Format(_or_else(lambda text: _is_time(f"{text}T00:00:00Z"), "invalid date"), 71),
-    "datetime": Format(_or_else(_is_time, "invalid datetime"), 71),
+    "uri": Format(_predicate_check(is_url, 'parse "{}": invalid URI for request'), 1103),
+    "uuid": Format(_predicate_check(UUID.fullmatch, "does not match the UUID format"), 70),
+    "byte": Format(_predicate_check(BASE64.fullmatch, "invalid base64"), 84),
+    "date": Format(_predicate_check(lambda text: _is_time(f"{text}T00:00:00Z"), "invalid date"), 71),
+    "datetime": Format(_predicate_check(_is_time, "invalid datetime"), 71),
 }
 FUNCTIONS.update({f"format.{name}": partial(FORMATS.__getitem__, name) for name in FORMATS})
 
@@ -62,7 +64,7 @@ def _named(name: str) -> Optional:
 
 
 @method("validate")
-def _validate(named: Format, text: str) -> Optional:
-    need(isinstance(named, Format) and isinstance(text, str))
-    complaints = named.check(text)
-    return Optional((list(complaints),)) if complaints else NONE
+def _validate(format_: Format, text: str) -> Optional:
+    require_types(isinstance(format_, Format) and isinstance(text, str))
+    messages = format_.check(text)
+    return Optional((list(messages),)) if messages else NONE

@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.values import INT_MAX, UINT_MAX, UInt
 
+# Token kinds. INT covers all numbers, including floats, and STRING also covers bytes.
 INT, STRING, NAME, OPERATOR, END = "int", "string", "name", "operator", "end"
 RESERVED = frozenset(
     "as break const continue else for function if import let loop package namespace return var void while".split()  # noqa: SIM905
@@ -21,11 +22,12 @@ _TOKEN = re.compile(
     re.DOTALL | re.ASCII,
 )
 _ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
+# Groups: 1 is \xHH, 2 is \uHHHH, 3 is \UHHHHHHHH, 4 is octal, and 5 is any other escaped character.
 _ESCAPE = re.compile(r"\\(?:[xX]([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|([0-3][0-7]{2})|(.))", re.DOTALL)
 
 
 class Token(NamedTuple):
-    """``kind`` is one of the constants above; ``value`` a literal's value, or the text of a name or operator."""
+    """A token. ``kind`` is one of the constants above. ``value`` is a literal's value, or the text of a name or operator."""
 
     kind: str
     value: Any
@@ -44,9 +46,9 @@ def tokens(source: str) -> list[Token]:
         if kind == "float":
             found.append(Token(INT, float(text), position))
         elif kind == "int":
-            found.append(Token(INT, _number(source, text, position), position))
+            found.append(Token(INT, _parse_integer(source, text, position), position))
         elif kind == "string":
-            found.append(Token(STRING, _text(source, text, position), position))
+            found.append(Token(STRING, _parse_string(source, text, position), position))
         elif kind in ("name", "quoted"):
             found.append(Token(NAME, text.strip("`"), position))
         elif kind == "operator":
@@ -56,7 +58,7 @@ def tokens(source: str) -> list[Token]:
     return found
 
 
-def _number(source: str, text: str, position: int) -> int:
+def _parse_integer(source: str, text: str, position: int) -> int:
     is_unsigned = text[-1] in "uU"
     value = int(text.rstrip("uU"), 16 if text[:2] in ("0x", "0X") else 10) if len(text) < 1000 else UINT_MAX + 1
     if value > (UINT_MAX if is_unsigned else INT_MAX + 1):  # INT_MAX + 1 is valid after a minus sign
@@ -64,26 +66,27 @@ def _number(source: str, text: str, position: int) -> int:
     return UInt(value) if is_unsigned else value
 
 
-def _text(source: str, text: str, position: int) -> str | bytes:
-    quote = min(place for place in (text.find("'"), text.find('"')) if place >= 0)
+def _parse_string(source: str, text: str, position: int) -> str | bytes:
+    """Return the value of a string or bytes literal, given with its prefix and quotes."""
+    quote = min(offset for offset in (text.find("'"), text.find('"')) if offset >= 0)
     prefix, body = text[:quote].lower(), text[quote:]
     body = body[3:-3] if body[:3] in ('"""', "'''") and len(body) >= 6 else body[1:-1]
     is_bytes = "b" in prefix
     if "r" in prefix:
         return body.encode() if is_bytes else body
     if not is_bytes:
-        return _ESCAPE.sub(lambda match: _character(source, match, position), body)
+        return _ESCAPE.sub(lambda match: _unescape(source, match, position), body)
     parts, last = [], 0
     for match in _ESCAPE.finditer(body):
         parts.append(body[last : match.start()].encode())
         octet = match[1] or match[4]
         base = 16 if match[1] else 8
-        parts.append(bytes([int(octet, base)]) if octet else _character(source, match, position).encode())
+        parts.append(bytes([int(octet, base)]) if octet else _unescape(source, match, position).encode())
         last = match.end()
     return b"".join([*parts, body[last:].encode()])
 
 
-def _character(source: str, match: re.Match[str], position: int) -> str:
+def _unescape(source: str, match: re.Match[str], position: int) -> str:
     for group, base in ((1, 16), (2, 16), (3, 16), (4, 8)):
         if match[group]:
             code = int(match[group], base)

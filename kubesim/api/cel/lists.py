@@ -1,4 +1,4 @@
-"""Lists, sets and optionals: cel-go's extensions and Kubernetes' lists library."""
+"""CEL's functions on lists, sets and optionals: cel-go's extensions and Kubernetes' lists library. Importing the module registers them."""
 
 from collections.abc import Callable
 from itertools import pairwise
@@ -6,13 +6,13 @@ from typing import Any
 
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.operators import add
-from kubesim.api.cel.table import FUNCTIONS, METHODS, method, need
-from kubesim.api.cel.values import NONE, TIME_NS_MIN, Duration, Optional, Timestamp, compared, equal
+from kubesim.api.cel.table import FUNCTIONS, METHODS, method, require_types
+from kubesim.api.cel.values import NONE, TIME_NS_MIN, Duration, Optional, Timestamp, equal, three_way_compare
 
 
 @method("isSorted")
 def _is_sorted(values: list[Any]) -> bool:
-    return all(compared(before, after) <= 0 for before, after in pairwise(values))
+    return all(three_way_compare(before, after) <= 0 for before, after in pairwise(values))
 
 
 @method("sum")
@@ -24,12 +24,14 @@ def _sum(values: list[Any]) -> Any:
 
 
 def _extreme(sign: int, name: str) -> Callable[[list[Any]], Any]:
+    """Build ``min`` (``sign`` is -1) or ``max`` (``sign`` is 1)."""
+
     def find(values: list[Any]) -> Any:
         if not values:
             raise CelError(f"{name} called on empty list")
         best = values[0]
         for value in values[1:]:
-            if compared(value, best) * sign > 0:
+            if three_way_compare(value, best) * sign > 0:
                 best = value
         return best
 
@@ -37,7 +39,7 @@ def _extreme(sign: int, name: str) -> Callable[[list[Any]], Any]:
 
 
 METHODS["min"], METHODS["max"] = _extreme(-1, "min"), _extreme(1, "max")
-# Kubernetes has no math library. Definitions that an earlier version stored may use it.
+# Kubernetes has no math library. These two remain because CRDs stored by an earlier kubesim version may use them.
 FUNCTIONS["math.least"] = lambda *values: _extreme(-1, "min")(values[0] if isinstance(values[0], list) else list(values))
 FUNCTIONS["math.greatest"] = lambda *values: _extreme(1, "max")(values[0] if isinstance(values[0], list) else list(values))
 
@@ -45,20 +47,20 @@ FUNCTIONS["math.greatest"] = lambda *values: _extreme(1, "max")(values[0] if isi
 @method("indexOf")
 def _index_of(values: Any, value: Any, start: int = 0) -> int:
     if isinstance(values, str):
-        return values.find(value, _offset(start))
+        return values.find(value, _non_negative(start))
     return next((index for index, other in enumerate(values) if equal(other, value)), -1)
 
 
 @method("lastIndexOf")
 def _last_index_of(values: Any, value: Any, start: int | None = None) -> int:
     if isinstance(values, str):
-        if start is not None and value and _offset(start) >= len(values):
+        if start is not None and value and _non_negative(start) >= len(values):
             return -1
-        return values.rfind(value, 0, None if start is None else _offset(start) + len(value))
+        return values.rfind(value, 0, None if start is None else _non_negative(start) + len(value))
     return next((index for index in range(len(values) - 1, -1, -1) if equal(values[index], value)), -1)
 
 
-def _offset(index: int) -> int:
+def _non_negative(index: int) -> int:
     if index < 0:
         raise CelError(f"index out of range: {index}")
     return index
@@ -66,7 +68,7 @@ def _offset(index: int) -> int:
 
 @method("slice")
 def _slice(values: list[Any], start: int, end: int) -> list[Any]:
-    need(isinstance(values, list))
+    require_types(isinstance(values, list))
     if min(start, end) < 0:
         raise CelError(f"cannot slice({start}, {end}), negative indexes not supported")
     if start > end:
@@ -78,7 +80,7 @@ def _slice(values: list[Any], start: int, end: int) -> list[Any]:
 
 @method("flatten")
 def _flatten(values: list[Any], depth: int = 1) -> list[Any]:
-    need(isinstance(values, list))
+    require_types(isinstance(values, list))
     if depth < 0:
         raise CelError("level must be non-negative")
     return [item for each in values for item in (_flatten(each, depth - 1) if depth and isinstance(each, list) else (each,))]
@@ -86,17 +88,17 @@ def _flatten(values: list[Any], depth: int = 1) -> list[Any]:
 
 @method("distinct")
 def _distinct(values: list[Any]) -> list[Any]:
-    need(isinstance(values, list))
-    found: list[Any] = []
+    require_types(isinstance(values, list))
+    unique: list[Any] = []
     for value in values:
-        if not _includes(found, value):
-            found.append(value)
-    return found
+        if not _includes(unique, value):
+            unique.append(value)
+    return unique
 
 
 @method("sort", "@sortByAssociatedKeys")
 def _sort(values: list[Any], keys: list[Any] | None = None) -> list[Any]:
-    need(isinstance(values, list))
+    require_types(isinstance(values, list))
     order = values if keys is None else keys
     if order and not isinstance(order[0], int | float | str | bytes | Duration | Timestamp):
         raise CelError("list elements must be comparable")
@@ -109,28 +111,29 @@ FUNCTIONS["lists.range"] = lambda count: list(range(count))
 
 
 def _includes(values: list[Any], value: Any) -> bool:
-    need(isinstance(values, list))
+    require_types(isinstance(values, list))
     return any(equal(value, other) for other in values)
 
 
 FUNCTIONS["sets.contains"] = lambda values, parts: all(_includes(values, part) for part in parts)
 FUNCTIONS["sets.intersects"] = lambda values, parts: any(_includes(values, part) for part in parts)
 FUNCTIONS["sets.equivalent"] = lambda left, right: all(_includes(left, v) for v in right) and all(_includes(right, v) for v in left)
-METHODS["includes"] = _includes  # of attributes that are lists
+METHODS["includes"] = _includes  # for device attributes that are lists
 
 ZEROS = (Duration(0), Timestamp(TIME_NS_MIN))
-FUNCTIONS["optional.unwrap"] = METHODS["unwrapOpt"] = lambda found: [value for each in found for value in each.values]
-METHODS["first"], METHODS["last"] = lambda values: Optional((*values[:1],)), lambda values: Optional((*values[-1:],))
+FUNCTIONS["optional.unwrap"] = METHODS["unwrapOpt"] = lambda optionals: [value for each in optionals for value in each.values]
+METHODS["first"] = lambda values: Optional((*values[:1],))
+METHODS["last"] = lambda values: Optional((*values[-1:],))
 FUNCTIONS["optional.none"] = lambda: NONE
 FUNCTIONS["optional.of"] = lambda value: Optional((value,))
 FUNCTIONS["optional.ofNonZeroValue"] = lambda value: Optional((value,)) if value and not any(equal(value, zero) for zero in ZEROS) else NONE
-METHODS["hasValue"] = lambda found: bool(found.values)
-METHODS["orValue"] = lambda found, other: found.values[0] if found.values else other
-METHODS["or"] = lambda found, other: found if found.values else other
+METHODS["hasValue"] = lambda optional: bool(optional.values)
+METHODS["orValue"] = lambda optional, other: optional.values[0] if optional.values else other
+METHODS["or"] = lambda optional, other: optional if optional.values else other
 
 
 @method("value")
-def _value(found: Optional) -> Any:
-    if not found.values:
+def _value(optional: Optional) -> Any:
+    if not optional.values:
         raise CelError("optional.none() dereference")
-    return found.values[0]
+    return optional.values[0]

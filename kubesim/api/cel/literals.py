@@ -1,4 +1,4 @@
-"""Compile-time validation of literal arguments, as in upstream.
+"""Check literal arguments of CEL calls at compile time, as upstream does: format strings, durations, timestamps and regular expressions.
 
 Upstream: cel-go cel/validator.go, ext/formatting.go.
 """
@@ -17,16 +17,18 @@ def literal_errors(call: Node, types: Mapping[int, Type]) -> Iterator[tuple[int,
     """The position and reason of each invalid literal argument of a well-typed call."""
     function, receiver, arguments = call.parts
     if function == "format" and receiver.kind == "literal" and arguments[0].kind == "list":
-        given = [types[id(item)].name for item, _ in arguments[0].parts]
+        item_types = [types[id(item)].name for item, _ in arguments[0].parts]
         try:
-            if (count := check_clauses(receiver.parts[0], given)) < len(given):
-                yield call.position, f"too many arguments supplied to string.format (expected {count}, got {len(given)})"
+            count = check_clauses(receiver.parts[0], item_types)
+            if count < len(item_types):
+                yield call.position, f"too many arguments supplied to string.format (expected {count}, got {len(item_types)})"
         except CelError as error:
             yield call.position, str(error)
     elif function in ("duration", "timestamp", "matches", "find", "findAll"):
         argument = arguments[-1 if function == "matches" else 0]
         try:
             if argument.kind == "literal":
-                (FUNCTIONS[function] if function in ("duration", "timestamp") else pattern)(argument.parts[0])
+                parse = FUNCTIONS[function] if function in ("duration", "timestamp") else pattern
+                parse(argument.parts[0])  # a literal node's only part is its value
         except CelError as error:
             yield argument.position, str(error) if function.startswith("find") else f"invalid {function} argument"

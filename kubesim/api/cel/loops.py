@@ -1,6 +1,7 @@
-"""CEL comprehensions (``all``, ``exists``, ``filter``, ``map`` and others), with cel-go's runtime costs.
+"""Evaluate CEL comprehensions (``all``, ``exists``, ``filter``, ``map`` and others), with cel-go's runtime costs.
 
-A loop iterates over ``steps``: list items or map keys with one variable, pairs with two.
+A compiled expression is a closure that takes a scope, a dict of variables whose entry ``scope[""]`` is the cost counter. A loop with one
+variable iterates over list items or map keys. A loop with two iterates over (index, item) or (key, value) pairs.
 
 Upstream: cel-go parser/macro.go, ext/comprehensions.go.
 """
@@ -14,39 +15,40 @@ from kubesim.api.cel.values import NONE, Optional
 
 Scope = dict[str, Any]
 Closure = Callable[[Scope], Any]
-Each = Callable[[Closure, Any], Any]  # evaluates with the variables of a step
-Spent = list[int]
-APPEND = LIST_BASE + 2  # accumulator + [item]
+Evaluate = Callable[[Closure, Any], Any]  # binds the loop variables to one element, then evaluates a closure
+CostCounter = list[int]  # one item: the cost so far
+APPEND_COST = LIST_BASE + 2  # the cost of ``accumulator + [item]``
 
 
-def comprehension(macro: str, get: Closure, variables: Sequence[str], inner: Sequence[Closure]) -> Closure:
-    """Build the closure of a loop over the result of ``get``. ``inner`` are the expressions that use the loop variables."""
+def comprehension(macro: str, get: Closure, variables: Sequence[str], bodies: Sequence[Closure]) -> Closure:
+    """Build the closure of a loop over the result of ``get``. ``bodies`` are the expressions that use the loop variables."""
     if macro in ("optMap", "optFlatMap"):
-        return _on_optional(get, variables[0], inner[0], macro == "optMap")
-    run, first, last = _MACROS[macro], variables[0], variables[-1]
+        return _optional_macro(get, variables[0], bodies[0], macro == "optMap")
+    run = _MACROS[macro]
+    first_variable, last_variable = variables[0], variables[-1]
     is_single = len(variables) == 1
 
     def comprehend(scope: Scope) -> Any:
         spent, values = scope[""], get(scope)
-        mine = dict(scope)
+        loop_scope = dict(scope)
 
-        def one(which: Closure, item: Any) -> Any:
+        def with_one_variable(body: Closure, item: Any) -> Any:
             if spent[0] > CALL_COST_MAX:
                 raise Cancelled
-            mine[first] = item
-            return which(mine)
+            loop_scope[first_variable] = item
+            return body(loop_scope)
 
-        def two(which: Closure, pair: tuple[Any, Any]) -> Any:
-            mine[last] = pair[1]
-            return one(which, pair[0])
+        def with_two_variables(body: Closure, pair: tuple[Any, Any]) -> Any:
+            loop_scope[last_variable] = pair[1]
+            return with_one_variable(body, pair[0])
 
         spent[0] += 1  # for the result
-        return run(_steps(values, is_single), one if is_single else two, inner, spent)
+        return run(_loop_elements(values, is_single), with_one_variable if is_single else with_two_variables, bodies, spent)
 
     return comprehend
 
 
-def _steps(values: Any, is_single: bool) -> Sequence[Any]:
+def _loop_elements(values: Any, is_single: bool) -> Sequence[Any]:
     if isinstance(values, list):
         return values if is_single else list(enumerate(values))
     if isinstance(values, Mapping):
@@ -54,70 +56,73 @@ def _steps(values: Any, is_single: bool) -> Sequence[Any]:
     raise CelError("no such overload")
 
 
-def _decide(decides: bool) -> Callable[..., bool]:
-    go_on = 3 if decides else 2  # @not_strictly_false(accumulator), negated for ``exists``; evaluated before every step
+def _quantifier(short_circuit_value: bool) -> Callable[..., bool]:
+    """Build ``exists`` (``short_circuit_value`` is True) or ``all`` (False). The loop ends at the first such result."""
+    # cel-go evaluates the loop condition @not_strictly_false(accumulator), negated for ``exists``, before every iteration.
+    condition_cost = 3 if short_circuit_value else 2
 
-    def run(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> bool:
+    def run(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> bool:
         error: CelError | None = None
-        for place, step in enumerate(steps, 1):
-            spent[0] += go_on + 1
+        for iteration, element in enumerate(elements, 1):
+            spent[0] += condition_cost + 1
             try:
-                value = each(inner[0], step)
-                if value is decides:
-                    spent[0] += go_on if place < len(steps) else 0
-                    return decides
+                value = evaluate(bodies[0], element)
+                if value is short_circuit_value:
+                    spent[0] += condition_cost if iteration < len(elements) else 0
+                    return short_circuit_value
                 if not isinstance(value, bool):
                     raise CelError("no such overload")
             except CelError as found:
                 error = error or found
         if error is not None:
             raise error
-        return not decides
+        return not short_circuit_value
 
     return run
 
 
-def _chosen(steps: Sequence[Any], each: Each, test: Closure) -> list[Any]:
+def _matching(elements: Sequence[Any], evaluate: Evaluate, test: Closure) -> list[Any]:
+    """Return the elements for which the predicate ``test`` is true."""
     found = []
-    for step in steps:
-        value = each(test, step)
+    for element in elements:
+        value = evaluate(test, element)
         if not isinstance(value, bool):
             raise CelError("no such overload")
         if value:
-            found.append(step)
+            found.append(element)
     return found
 
 
-def _exists_one(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> bool:
-    count = len(_chosen(steps, each, inner[0]))
+def _exists_one(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> bool:
+    count = len(_matching(elements, evaluate, bodies[0]))
     spent[0] += 2 * count + 1  # accumulator + 1; accumulator == 1
     return count == 1
 
 
-def _filter(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> list[Any]:
-    found = _chosen(steps, each, inner[0])
-    spent[0] += (APPEND + 1) * len(found)
+def _filter(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> list[Any]:
+    found = _matching(elements, evaluate, bodies[0])
+    spent[0] += (APPEND_COST + 1) * len(found)
     return found
 
 
-def _transform(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> list[Any]:
+def _transform(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> list[Any]:
     """``map(x, transform)``, ``map(x, test, transform)`` and transformList."""
-    chosen = _chosen(steps, each, inner[0]) if len(inner) == 2 else steps
-    spent[0] += APPEND * len(chosen)
-    return [each(inner[-1], step) for step in chosen]
+    matching = _matching(elements, evaluate, bodies[0]) if len(bodies) == 2 else elements
+    spent[0] += APPEND_COST * len(matching)
+    return [evaluate(bodies[-1], element) for element in matching]
 
 
-def _transform_map(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> dict[Any, Any]:
-    chosen = _chosen(steps, each, inner[0]) if len(inner) == 2 else steps
-    spent[0] += 3 * len(chosen)
-    return {step[0]: each(inner[-1], step) for step in chosen}
+def _transform_map(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> dict[Any, Any]:
+    matching = _matching(elements, evaluate, bodies[0]) if len(bodies) == 2 else elements
+    spent[0] += 3 * len(matching)  # the cost of inserting each key and value
+    return {element[0]: evaluate(bodies[-1], element) for element in matching}
 
 
-def _transform_entries(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> dict[Any, Any]:
+def _transform_entries(elements: Sequence[Any], evaluate: Evaluate, bodies: Sequence[Closure], spent: CostCounter) -> dict[Any, Any]:
     found: dict[Any, Any] = {}
-    for step in _chosen(steps, each, inner[0]) if len(inner) == 2 else steps:
-        entries = each(inner[-1], step)
-        spent[0] += 2
+    for element in _matching(elements, evaluate, bodies[0]) if len(bodies) == 2 else elements:
+        entries = evaluate(bodies[-1], element)
+        spent[0] += 2  # the cost of inserting the entries
         if not isinstance(entries, Mapping):
             raise CelError("no such overload")
         for key in entries.keys() & found.keys():
@@ -127,8 +132,8 @@ def _transform_entries(steps: Sequence[Any], each: Each, inner: Sequence[Closure
 
 
 _MACROS: dict[str, Callable[..., Any]] = {
-    "all": _decide(False),
-    "exists": _decide(True),
+    "all": _quantifier(False),
+    "exists": _quantifier(True),
     "exists_one": _exists_one,
     "existsOne": _exists_one,
     "filter": _filter,
@@ -139,8 +144,11 @@ _MACROS: dict[str, Callable[..., Any]] = {
 }
 
 
-def _on_optional(get: Closure, name: str, run: Closure, wraps: bool) -> Closure:
-    """``of.hasValue() ? optional.of(cel.bind(name, of.value(), expression)) : optional.none()``; ``of`` is charged twice."""
+def _optional_macro(get: Closure, name: str, run: Closure, wraps: bool) -> Closure:
+    """Build ``optMap`` (``wraps`` is True) or ``optFlatMap``. The operand ``x`` is charged twice, because cel-go expands ``optMap`` to
+
+    ``x.hasValue() ? optional.of(cel.bind(name, x.value(), expression)) : optional.none()``.
+    """
 
     def apply(scope: Scope) -> Any:
         spent = scope[""]
@@ -152,7 +160,7 @@ def _on_optional(get: Closure, name: str, run: Closure, wraps: bool) -> Closure:
         if not found.values:
             spent[0] += 1
             return NONE
-        spent[0] += spent[0] - before + wraps
+        spent[0] += spent[0] - before + wraps  # the operand again with value(), plus 1 if optional.of wraps the result
         value = run({**scope, name: found.values[0]})
         return Optional((value,)) if wraps else value
 

@@ -1,9 +1,9 @@
-"""Field, key and index access: ``a.b``, ``a[b]`` and their optional forms."""
+"""Evaluate CEL's field, key and index access: ``a.b``, ``a[b]`` and their optional forms ``a.?b`` and ``a[?b]``."""
 
 from collections.abc import Mapping
 from typing import Any
 
-from kubesim.api.cel.authorizer import Authorizer, Question
+from kubesim.api.cel.authorizer import AccessCheck, Authorizer
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.values import NONE, Optional, equal
 
@@ -29,7 +29,7 @@ def member(value: Any, key: Any) -> Any:
             raise CelError(f"index out of bounds: {index}")
         return value[index]
     if isinstance(value, Authorizer) and key == "requestResource":
-        return Question(value, value.resource)
+        return AccessCheck(value, value.resource)
     raise CelError("no such overload")
 
 
@@ -49,5 +49,5 @@ def _find(value: Mapping[Any, Any], key: Any) -> Optional:
     if isinstance(key, list | dict) or key not in value:
         return NONE
     if isinstance(key, bool) or key in (0, 1):
-        return next((Optional((found,)) for known, found in value.items() if equal(known, key)), NONE)
+        return next((Optional((found,)) for map_key, found in value.items() if equal(map_key, key)), NONE)
     return Optional((value[key],))

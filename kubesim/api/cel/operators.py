@@ -1,31 +1,34 @@
-"""Operators: arithmetic, comparison, membership. Upstream: cel-spec langdef.md."""
+"""CEL's arithmetic, comparison and membership operators. ``-_`` and ``!_`` are the names of the unary operators.
+
+Upstream: cel-spec langdef.md.
+"""
 
 import math
 from typing import Any
 
 from kubesim.api.cel.errors import CelError
-from kubesim.api.cel.table import FUNCTIONS, function, need
-from kubesim.api.cel.values import Duration, KeyedList, Timestamp, UInt, compared, equal, is_number, ranged, type_of
+from kubesim.api.cel.table import FUNCTIONS, function, require_types
+from kubesim.api.cel.values import Duration, KeyedList, Timestamp, UInt, check_overflow, equal, is_number, three_way_compare, type_of
 
 
-def _same_kind(left: Any, right: Any) -> None:
-    """Arithmetic does not mix types."""
-    need(type_of(left) == type_of(right) and is_number(left))
+def _require_same_number_type(left: Any, right: Any) -> None:
+    """Raise CelError unless both operands are numbers of the same type. CEL's arithmetic does not mix types."""
+    require_types(type_of(left) == type_of(right) and is_number(left))
 
 
 @function("+")
 def add(left: Any, right: Any) -> Any:
     """``+`` for numbers of one type, strings, lists and times."""
     if is_number(left):
-        _same_kind(left, right)
-        return left + right if isinstance(left, float) else ranged(int(left) + int(right), left)
+        _require_same_number_type(left, right)
+        return left + right if isinstance(left, float) else check_overflow(int(left) + int(right), left)
     if isinstance(left, Duration) and isinstance(right, Timestamp):
         left, right = right, left
     if isinstance(left, Timestamp | Duration) and isinstance(right, Duration):
         return type(left)(left.ns + right.ns)
     if isinstance(left, KeyedList) and isinstance(right, list):
         return KeyedList([*left.by_key([*left, *right]).values()], left.keys)
-    need(type_of(left) == type_of(right) and isinstance(left, str | bytes | list))
+    require_types(type_of(left) == type_of(right) and isinstance(left, str | bytes | list))
     return left + right
 
 
@@ -35,35 +38,35 @@ def _subtract(left: Any, right: Any) -> Any:
         return Duration(left.ns - right.ns)
     if isinstance(left, Timestamp | Duration) and isinstance(right, Duration):
         return type(left)(left.ns - right.ns)
-    _same_kind(left, right)
-    return left - right if isinstance(left, float) else ranged(int(left) - int(right), left)
+    _require_same_number_type(left, right)
+    return left - right if isinstance(left, float) else check_overflow(int(left) - int(right), left)
 
 
 @function("*")
 def _multiply(left: Any, right: Any) -> Any:
-    _same_kind(left, right)
-    return left * right if isinstance(left, float) else ranged(int(left) * int(right), left)
+    _require_same_number_type(left, right)
+    return left * right if isinstance(left, float) else check_overflow(int(left) * int(right), left)
 
 
 @function("/")
 def _divide(left: Any, right: Any) -> Any:
-    _same_kind(left, right)
+    _require_same_number_type(left, right)
     if isinstance(left, float):
         if right == 0:
             return math.nan if left == 0 or math.isnan(left) else math.copysign(math.inf, left) * math.copysign(1, right)
         return left / right
     if right == 0:
         raise CelError("division by zero")
-    return ranged(quotient(left, right), left)
+    return check_overflow(quotient(left, right), left)
 
 
 @function("%")
 def _remainder(left: Any, right: Any) -> Any:
-    _same_kind(left, right)
-    need(not isinstance(left, float))
+    _require_same_number_type(left, right)
+    require_types(not isinstance(left, float))
     if right == 0:
         raise CelError("modulus by zero")
-    return ranged(int(left) - int(right) * quotient(left, right), left)
+    return check_overflow(int(left) - int(right) * quotient(left, right), left)
 
 
 def quotient(left: int, right: int) -> int:
@@ -74,25 +77,25 @@ def quotient(left: int, right: int) -> int:
 
 @function("-_")
 def _negate(value: Any) -> Any:
-    need(is_number(value) and not isinstance(value, UInt))
-    return -value if isinstance(value, float) else ranged(-value, value)
+    require_types(is_number(value) and not isinstance(value, UInt))
+    return -value if isinstance(value, float) else check_overflow(-value, value)
 
 
 @function("!_")
 def _not(value: Any) -> bool:
-    need(isinstance(value, bool))
+    require_types(isinstance(value, bool))
     return not value
 
 
 FUNCTIONS["=="] = equal
 FUNCTIONS["!="] = lambda left, right: not equal(left, right)
-FUNCTIONS["<"] = lambda left, right: compared(left, right) < 0
-FUNCTIONS["<="] = lambda left, right: compared(left, right) <= 0
-FUNCTIONS[">"] = lambda left, right: compared(left, right) > 0
-FUNCTIONS[">="] = lambda left, right: compared(left, right) >= 0
+FUNCTIONS["<"] = lambda left, right: three_way_compare(left, right) < 0
+FUNCTIONS["<="] = lambda left, right: three_way_compare(left, right) <= 0
+FUNCTIONS[">"] = lambda left, right: three_way_compare(left, right) > 0
+FUNCTIONS[">="] = lambda left, right: three_way_compare(left, right) >= 0
 
 
 @function("in")
 def _in(value: Any, values: Any) -> bool:
-    need(isinstance(values, list | dict))
+    require_types(isinstance(values, list | dict))
     return any(equal(value, other) for other in values)

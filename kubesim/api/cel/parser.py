@@ -10,18 +10,26 @@ from typing import Any, NamedTuple
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.lexer import END, INT, NAME, OPERATOR, RESERVED, STRING, Token, tokens
 
-HEIGHT_MAX = 200
-SORTED = "@__sortBy_input__"
-LENGTH_MAX, DEPTH_MAX = 100_000, 100  # cel-go nests 250 deep; Python's stack is shorter
+HEIGHT_MAX = 200  # the limit on the height of the syntax tree
+SORTED = "@__sortBy_input__"  # the hidden variable in the expansion of the sortBy macro
+LENGTH_MAX = 100_000  # characters of source
+DEPTH_MAX = 100  # the limit on the parser's recursion; cel-go allows 250, but Python's stack is smaller
 
 
 class Node(NamedTuple):
-    """``kind`` and its parts:
+    """A node of the syntax tree. ``position`` is an offset in the source. The contents of ``parts`` depend on ``kind``:
 
-    literal (value) | name (text) | select (of, field, is_optional) | has (of, field) | index (of, key, is_optional) |
-    call (function, receiver or None, arguments) | list ((item, is_optional), ...) | map ((key, value, is_optional), ...) |
-    comprehend (macro, of, variables, (expressions)) | bind (name, value, body) |
-    struct (type, ((field, value, is_optional, position of its colon), ...))
+    - literal: (value,)
+    - name: (identifier,)
+    - select: (operand, field, is_optional)
+    - has: (operand, field)
+    - index: (operand, key, is_optional)
+    - call: (function, receiver or None, arguments); operators are calls too
+    - list: one (item, is_optional) per item
+    - map: one (key, value, is_optional) per entry
+    - comprehend: (macro, operand, loop variables, expressions)
+    - bind: (variable, value, body)
+    - struct: (type name, fields), where a field is (name, value, is_optional, position of its colon)
     """
 
     kind: str
@@ -29,6 +37,7 @@ class Node(NamedTuple):
     position: int
 
 
+# The binary operators by precedence, lowest first.
 LEVELS = (("||",), ("&&",), ("<", "<=", ">", ">=", "==", "!=", "in"), ("+", "-"), ("*", "/", "%"))
 LEVEL_OF = {operator: level for level, operators in enumerate(LEVELS) for operator in operators}
 # macro -> (number of variables, number of expressions) for each accepted form
@@ -50,7 +59,7 @@ def parse(source: str) -> Node:
     if len(source) > LENGTH_MAX:
         raise CompileError("", 0, f"expression code point size exceeds limit: size: {len(source)}, limit {LENGTH_MAX}")
     with suppress(RecursionError):
-        root = _Parser(source).whole()
+        root = _Parser(source).parse_all()
         if _height(root) <= HEIGHT_MAX:
             return root
     raise CompileError(source, 0, f"expression recursion limit exceeded: {HEIGHT_MAX}")
@@ -67,52 +76,53 @@ def _height(root: Node) -> int:
     return height
 
 
-def qualified(node: Node) -> str:
-    """The dotted name ``a.b.c`` if the node is a chain of plain identifiers."""
+def dotted_name(node: Node) -> str:
+    """Return the dotted name ``a.b.c`` if the node is a chain of identifiers, and "" otherwise."""
     if node.kind == "name":
         return str(node.parts[0])
     if node.kind == "select" and not node.parts[2]:
-        before = qualified(node.parts[0])
+        before = dotted_name(node.parts[0])
         return f"{before}.{node.parts[1]}" if before else ""
     return ""
 
 
-def _sorted_by(of: Node, variable: str, key: Node, position: int) -> Node:
-    """``cel.bind(input, of, input.@sortByAssociatedKeys(input.map(variable, key)))``, as cel-go expands it."""
+def _expand_sort_by(operand: Node, variable: str, key: Node, position: int) -> Node:
+    """``cel.bind(input, operand, input.@sortByAssociatedKeys(input.map(variable, key)))``, as cel-go expands it."""
     keys = Node("comprehend", ("map", Node("name", (SORTED,), position), (variable,), (key,)), position)
     call = Node("call", ("@sortByAssociatedKeys", Node("name", (SORTED,), position), (keys,)), position)
-    return Node("bind", (SORTED, of, call), position)
+    return Node("bind", (SORTED, operand, call), position)
 
 
 class _Parser:
     def __init__(self, source: str) -> None:
         self._source = source
         self._tokens = tokens(source)
-        self._at = 0
+        self._index = 0
         self._depth = 0
 
     @property
     def _next(self) -> Token:
-        return self._tokens[self._at]
+        return self._tokens[self._index]
 
-    def _is(self, *texts: str) -> bool:
+    def _next_is(self, *texts: str) -> bool:
+        """Whether the next token is one of these operators. The keyword ``in`` counts as an operator."""
         token = self._next
         return (token.kind == OPERATOR and token.value in texts) or (token.kind == NAME and token.value == "in" and "in" in texts)
 
     def _take(self) -> Token:
         token = self._next
-        self._at += 1
+        self._index += 1
         return token
 
     def _expect(self, text: str) -> Token:
-        if not self._is(text):
+        if not self._next_is(text):
             self._fail(f"'{text}'")
         return self._take()
 
     def _fail(self, expected: str) -> None:
         raise CompileError(self._source, self._next.position, f"Syntax error: mismatched input '{self._next.value}' expecting {expected}")
 
-    def whole(self) -> Node:
+    def parse_all(self) -> Node:
         found = self._expression()
         if self._next.kind != END:
             self._fail("<EOF>")
@@ -123,11 +133,11 @@ class _Parser:
         if self._depth > DEPTH_MAX:
             raise CompileError(self._source, self._next.position, f"expression recursion limit exceeded: {DEPTH_MAX}")
         condition = self._binary(0)
-        if self._is("?"):
+        if self._next_is("?"):
             position = self._take().position
-            chosen = self._binary(0)
+            if_true = self._binary(0)
             self._expect(":")
-            condition = Node("call", ("_?_:_", None, (condition, chosen, self._expression())), position)
+            condition = Node("call", ("_?_:_", None, (condition, if_true, self._expression())), position)
         self._depth -= 1
         return condition
 
@@ -139,11 +149,11 @@ class _Parser:
             level = LEVEL_OF.get(token.value, -1) if token.kind == OPERATOR or token.value == "in" else -1
             if level < lowest:
                 return left
-            self._at += 1
+            self._index += 1
             left = Node("call", (token.value, None, (left, self._binary(level + 1))), token.position)
 
     def _unary(self) -> Node:
-        if self._is("!", "-"):
+        if self._next_is("!", "-"):
             token = self._take()
             self._depth += 1
             if self._depth > DEPTH_MAX:
@@ -157,24 +167,24 @@ class _Parser:
 
     def _member(self, node: Node) -> Node:
         while True:
-            if self._is(".", ".?"):
+            if self._next_is(".", ".?"):
                 token = self._take()
                 field = self._take()
                 if field.kind != NAME:
                     raise CompileError(self._source, field.position, f"Syntax error: no viable alternative at input '.{field.value}'")
                 if field.value in ("true", "false", "null"):
-                    self._at -= 1
+                    self._index -= 1
                     self._fail("IDENTIFIER")
-                if self._is("(") and token.value == ".":
+                if self._next_is("(") and token.value == ".":
                     node = self._call(node, field)
                 else:
                     node = Node("select", (node, field.value, token.value == ".?"), token.position)
-            elif self._is("[", "[?"):
+            elif self._next_is("[", "[?"):
                 token = self._take()
                 key = self._expression()
                 self._expect("]")
                 node = Node("index", (node, key, token.value == "[?"), token.position)
-            elif self._is("{") and (name := qualified(node)):
+            elif self._next_is("{") and (name := dotted_name(node)):
                 node = self._struct(name)
             else:
                 return node
@@ -183,17 +193,17 @@ class _Parser:
         """``Type{field: value, ?field: optional}``."""
         token = self._take()
         fields = []
-        while not self._is("}"):
-            is_optional = self._is("?")
+        while not self._next_is("}"):
+            is_optional = self._next_is("?")
             if is_optional:
                 self._take()
             field = self._take()
             if field.kind not in (NAME, STRING):
-                self._at -= 1
+                self._index -= 1
                 self._fail("IDENTIFIER")
             position = self._expect(":").position
             fields.append((str(field.value), self._expression(), is_optional, position))
-            if not self._is(","):
+            if not self._next_is(","):
                 break
             self._take()
         self._expect("}")
@@ -201,9 +211,9 @@ class _Parser:
 
     def _arguments(self, closing: str) -> list[Node]:
         found = []
-        while not self._is(closing):
+        while not self._next_is(closing):
             found.append(self._expression())
-            if not self._is(","):
+            if not self._next_is(","):
                 break
             self._take()
         self._expect(closing)
@@ -224,7 +234,7 @@ class _Parser:
                     names = tuple(self._variable(argument) for argument in arguments[:variables])
                     return Node("comprehend", (name.value, receiver, names, tuple(arguments[variables:])), position)
             if name.value == "sortBy" and len(arguments) == 2:
-                return _sorted_by(receiver, self._variable(arguments[0]), arguments[1], position)
+                return _expand_sort_by(receiver, self._variable(arguments[0]), arguments[1], position)
             if name.value in ("optMap", "optFlatMap") and len(arguments) == 2:
                 return Node("comprehend", (name.value, receiver, (self._variable(arguments[0]),), (arguments[1],)), position)
         return Node("call", (name.value, receiver, tuple(arguments)), position)
@@ -246,7 +256,7 @@ class _Parser:
                 return Node("literal", ({"true": True, "false": False, "null": None}[token.value],), token.position)
             if token.value in RESERVED:
                 raise CompileError(self._source, token.position, f"reserved identifier: {token.value}")
-            return self._call(None, token) if self._is("(") else Node("name", (token.value,), token.position)
+            return self._call(None, token) if self._next_is("(") else Node("name", (token.value,), token.position)
         if token.kind == OPERATOR:
             if token.value == "(":
                 found = self._expression()
@@ -256,20 +266,20 @@ class _Parser:
                 return self._list(token)
             if token.value == "{":
                 return self._map(token)
-        self._at -= 1
+        self._index -= 1
         self._fail("{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}")
         raise AssertionError
 
     def _list(self, token: Token) -> Node:
         items = []
         is_optional = token.value == "[?"
-        while not self._is("]"):
-            if self._is("?"):
+        while not self._next_is("]"):
+            if self._next_is("?"):
                 self._take()
                 is_optional = True
             items.append((self._expression(), is_optional))
             is_optional = False
-            if not self._is(","):
+            if not self._next_is(","):
                 break
             self._take()
         self._expect("]")
@@ -277,14 +287,14 @@ class _Parser:
 
     def _map(self, token: Token) -> Node:
         entries = []
-        while not self._is("}"):
-            is_optional = self._is("?")
+        while not self._next_is("}"):
+            is_optional = self._next_is("?")
             if is_optional:
                 self._take()
             key = self._expression()
             self._expect(":")
             entries.append((key, self._expression(), is_optional))
-            if not self._is(","):
+            if not self._next_is(","):
                 break
             self._take()
         self._expect("}")

@@ -1,11 +1,14 @@
-"""``"%s is %d".format([name, count])``, in the version that Kubernetes uses. Upstream: cel-go ext/formatting.go."""
+"""CEL's string formatting, such as ``"%s is %d".format([name, count])``, in the version of the extension that Kubernetes uses.
+
+A clause is one placeholder, such as ``%d`` or ``%.2f``, and its letter is the verb. Upstream: cel-go ext/formatting.go.
+"""
 
 import re
 from typing import Any
 
 from kubesim.api.cel.conversions import text_of
 from kubesim.api.cel.errors import CelError
-from kubesim.api.cel.table import method, need
+from kubesim.api.cel.table import method, require_types
 from kubesim.api.cel.texts import quoted
 from kubesim.api.cel.values import Duration, Timestamp, type_of
 
@@ -36,15 +39,20 @@ def check_clauses(template: str, types: list[str]) -> int:
 
 @method("format")
 def _format(template: str, values: list[Any]) -> str:
-    need(isinstance(template, str) and isinstance(values, list))
+    require_types(isinstance(template, str) and isinstance(values, list))
     check_clauses(template, [*map(type_of, values)])
-    rest = iter(values)
-    return CLAUSE.sub(lambda match: "%" if match[2] == "%" else _clause(match[2], int(match[1] or 6), next(rest)), template)
+    remaining = iter(values)
+
+    def replace(match: re.Match[str]) -> str:
+        precision, verb = match.groups()
+        return "%" if verb == "%" else _format_clause(verb, int(precision or 6), next(remaining))
+
+    return CLAUSE.sub(replace, template)
 
 
-def _clause(verb: str, precision: int, value: Any) -> str:
+def _format_clause(verb: str, precision: int, value: Any) -> str:
     if verb == "s":
-        return _nested(value) if isinstance(value, list | dict) or value is None else text_of(value)
+        return _format_element(value) if isinstance(value, list | dict) or value is None else text_of(value)
     if verb == "f":
         return f"{float(value):,.{precision}f}"  # Go prints for the locale en-US
     if verb == "e":
@@ -55,14 +63,17 @@ def _clause(verb: str, precision: int, value: Any) -> str:
     return f"{int(value):{verb}}"
 
 
-def _nested(value: Any) -> str:
+def _format_element(value: Any) -> str:
     """Format a value that is an element of a list or map."""
     if isinstance(value, list):
-        return f"[{', '.join(map(_nested, value))}]"
+        return f"[{', '.join(map(_format_element, value))}]"
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_nested(key)}:{_nested(value[key])}" for key in sorted(value, key=_nested)) + "}"
+        return "{" + ", ".join(f"{_format_element(key)}:{_format_element(value[key])}" for key in sorted(value, key=_format_element)) + "}"
     if isinstance(value, str | bytes):
-        return "b" * isinstance(value, bytes) + quoted(text_of(value))
+        prefix = "b" if isinstance(value, bytes) else ""
+        return prefix + quoted(text_of(value))
     if isinstance(value, Timestamp | Duration):
         return f'{type(value).__name__.lower()}("{text_of(value)}")'
-    return "null" if value is None else f"{value:.6f}" if isinstance(value, float) else text_of(value)
+    if value is None:
+        return "null"
+    return f"{value:.6f}" if isinstance(value, float) else text_of(value)

@@ -1,12 +1,15 @@
-"""Size and cost ranges for static estimation. Arithmetic saturates below 2**64."""
+"""The ranges of sizes and costs with which ``cost.py`` estimates the cost of a CEL expression.
+
+A size is the length of a string, list or map. As in cel-go, arithmetic saturates at the largest uint64.
+"""
 
 import math
 from collections.abc import Callable
 from typing import NamedTuple
 
 LIMIT = 2**64 - 1
-Path = tuple[str, ...]
-SizeOf = Callable[[Path], "Range | None"]
+Path = tuple[str, ...]  # a variable, then field names or markers such as "@items", "@keys" and "@values"
+SizeOf = Callable[[Path], "Range | None"]  # looks up the size bounds of a path in the schema
 
 
 class Range(NamedTuple):
@@ -24,7 +27,7 @@ class Range(NamedTuple):
         return Range(min(self.least * other.least, LIMIT), min(self.most * other.most, LIMIT))
 
     def scaled(self, factor: float) -> "Range":
-        """Times a factor, rounded up."""
+        """Multiply both bounds by a factor, rounding up."""
         return Range(_scaled(self.least, factor), _scaled(self.most, factor))
 
     def union(self, other: "Range") -> "Range":
@@ -41,16 +44,16 @@ UNKNOWN = Range(0, LIMIT)
 FREE, ONE = Range(0, 0), Range(1, 1)
 
 
-class Sized(NamedTuple):
-    """A node's cost, the size of its value if known, the value's schema path, and the sizes of its entries."""
+class Estimate(NamedTuple):
+    """The estimate for one node of an expression."""
 
     cost: Range
-    size: Range | None
-    path: Path | None = None
-    entries: tuple[Range, Range] | None = None  # of keys and values that are computed
+    size: Range | None  # the size of the node's value; None if unknown
+    path: Path | None = None  # where the value is in the schema, if it comes from a variable
+    entries: tuple[Range, Range] | None = None  # for a list or map that the expression builds: the sizes of its keys and of its values
 
     @property
-    def known(self) -> Range:
+    def size_bounds(self) -> Range:
         """The size, or the unbounded range if it is unknown."""
         return self.size if self.size is not None else UNKNOWN
 

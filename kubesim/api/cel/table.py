@@ -13,27 +13,27 @@ METHODS: dict[str, Callable[..., Any]] = {}
 NO_OVERLOAD = "no such overload"
 
 
-def need(is_fine: bool) -> None:
-    """Raise CelError if the arguments do not have the expected types."""
-    if not is_fine:
+def require_types(types_match: bool) -> None:
+    """Raise the CelError "no such overload" unless ``types_match``, the result of a check of the argument types, is true."""
+    if not types_match:
         raise CelError(NO_OVERLOAD)
 
 
 def function(*names: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """Register a function under these names."""
 
-    def enter(entered: Callable[..., Any]) -> Callable[..., Any]:
-        FUNCTIONS.update(dict.fromkeys(names, entered))
-        return entered
+    def register(implementation: Callable[..., Any]) -> Callable[..., Any]:
+        FUNCTIONS.update(dict.fromkeys(names, implementation))
+        return implementation
 
-    return enter
+    return register
 
 
 def method(*names: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """Register a method under these names."""
 
-    def enter(entered: Callable[..., Any]) -> Callable[..., Any]:
-        METHODS.update(dict.fromkeys(names, entered))
-        return entered
+    def register(implementation: Callable[..., Any]) -> Callable[..., Any]:
+        METHODS.update(dict.fromkeys(names, implementation))
+        return implementation
 
-    return enter
+    return register

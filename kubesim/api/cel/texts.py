@@ -4,7 +4,7 @@ import base64
 from typing import Any
 
 from kubesim.api.cel.errors import CelError
-from kubesim.api.cel.table import function, method, need
+from kubesim.api.cel.table import function, method, require_types
 from kubesim.api.go_regexp import BadPattern, compile_pattern
 
 ESCAPES = {ord(letter): f"\\{name}" for letter, name in zip('"\\\a\b\f\n\r\t\v', '"\\abfnrtv')}
@@ -13,7 +13,7 @@ ESCAPES = {ord(letter): f"\\{name}" for letter, name in zip('"\\\a\b\f\n\r\t\v',
 @function("size")
 @method("size")
 def _size(value: Any) -> int:
-    need(isinstance(value, str | bytes | list | dict))
+    require_types(isinstance(value, str | bytes | list | dict))
     return len(value)
 
 
@@ -29,12 +29,12 @@ def _ends_with(text: str, suffix: str) -> bool:
 
 @method("contains")
 def _contains(text: Any, part: Any) -> bool:
-    need(isinstance(text, str) and isinstance(part, str))
+    require_types(isinstance(text, str) and isinstance(part, str))
     return part in text
 
 
 def pattern(text: str) -> Any:
-    """A regular expression in RE2's syntax. Raises CelError."""
+    """Compile a regular expression in RE2's syntax. Raises CelError."""
     try:
         return compile_pattern(text)
     except BadPattern as error:
@@ -113,7 +113,7 @@ def _split(text: str, separator: str, limit: int = -1) -> list[str]:
 
 @method("join")
 def _join(values: list[str], separator: str = "") -> str:
-    need(isinstance(values, list))
+    require_types(isinstance(values, list))
     return separator.join(values)
 
 
@@ -124,7 +124,7 @@ def _reverse(value: Any) -> Any:
 
 @function("strings.quote")
 def quoted(text: str) -> str:
-    """A string literal."""
+    """Return a string as a double-quoted CEL literal."""
     return f'"{text.translate(ESCAPES)}"'
 
 
@@ -133,7 +133,7 @@ def _escape_key(text: str) -> str:
     return text.replace("~", "~0").replace("/", "~1")
 
 
-# Kubernetes has no base64 library. Definitions that an earlier version stored may use it.
+# Kubernetes has no base64 library. These two remain because CRDs stored by an earlier kubesim version may use them.
 @function("base64.encode")
 def _encode(value: bytes) -> str:
     return base64.b64encode(value).decode()

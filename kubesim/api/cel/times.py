@@ -8,11 +8,12 @@ from typing import Any
 
 from kubesim.api import zones
 from kubesim.api.cel.operators import quotient
-from kubesim.api.cel.table import METHODS, need
+from kubesim.api.cel.table import METHODS, require_types
 from kubesim.api.cel.values import SECOND, Duration, Timestamp
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-PARTS: dict[str, tuple[Callable[[datetime], int], int]] = {  # timestamp accessor, and the unit used for a duration
+# method -> (how to read it from a timestamp, its unit in ns for a duration or 0 if durations lack the method)
+ACCESSORS: dict[str, tuple[Callable[[datetime], int], int]] = {
     "getFullYear": (lambda time: time.year, 0),
     "getMonth": (lambda time: time.month - 1, 0),
     "getDate": (lambda time: time.day, 0),
@@ -26,17 +27,18 @@ PARTS: dict[str, tuple[Callable[[datetime], int], int]] = {  # timestamp accesso
 }
 
 
-def _part(of: Callable[[datetime], int], unit_ns: int, value: Any, zone: str = "") -> int:
+def _read_component(read: Callable[[datetime], int], unit_ns: int, value: Any, zone: str = "") -> int:
     if isinstance(value, Duration) and unit_ns:
         return quotient(value.ns, unit_ns)
-    need(isinstance(value, Timestamp))
-    return of((EPOCH + timedelta(microseconds=value.ns // 1000)).astimezone(_zone(zone)))
+    require_types(isinstance(value, Timestamp))
+    return read((EPOCH + timedelta(microseconds=value.ns // 1000)).astimezone(_zone(zone)))
 
 
 def _zone(name: str) -> tzinfo:
+    """Return the time zone for an IANA name or for an offset such as ``-08:00``."""
     if offset := re.fullmatch(r"([+-]?)(\d+):(\d+)", name):
         return timezone(timedelta(hours=int(offset[2]), minutes=int(offset[3])) * (-1 if offset[1] == "-" else 1))
     return zones.zone(name)
 
 
-METHODS.update({name: partial(_part, *how) for name, how in PARTS.items()})
+METHODS.update({name: partial(_read_component, *accessor) for name, accessor in ACCESSORS.items()})

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 
 class Type(NamedTuple):
-    """A type: ``object`` is one with fields, whose name is in ``of``."""
+    """A CEL type. For a type with fields, ``name`` is "object" and ``of`` is the name of the object type."""
 
     name: str
     parameters: tuple["Type", ...] = ()
@@ -22,7 +22,7 @@ class Type(NamedTuple):
     def __str__(self) -> str:
         if self.name == "object":
             return self.of
-        shown = SHOWN.get(self.name, self.name)
+        shown = DISPLAY_NAMES.get(self.name, self.name)
         return f"{shown}({', '.join(map(str, self.parameters))})" if self.parameters else shown
 
     @property
@@ -31,7 +31,7 @@ class Type(NamedTuple):
         return len(self.name) == 1 and self.name.isupper()
 
 
-SHOWN = {"timestamp": "google.protobuf.Timestamp", "duration": "google.protobuf.Duration", "optional": "optional_type"}
+DISPLAY_NAMES = {"timestamp": "google.protobuf.Timestamp", "duration": "google.protobuf.Duration", "optional": "optional_type"}
 BOOL, INT, UINT, DOUBLE, STRING, BYTES = (Type(name) for name in ("bool", "int", "uint", "double", "string", "bytes"))
 DYN, NULL, TIMESTAMP, DURATION = Type("dyn"), Type("null"), Type("timestamp"), Type("duration")
 ERROR = Type("!error!")
@@ -39,17 +39,17 @@ SCALARS = frozenset((BOOL, INT, UINT, DOUBLE, TIMESTAMP, DURATION))
 
 
 def list_of(item: Type) -> Type:
-    """A list."""
+    """Return the type ``list(item)``."""
     return Type("list", (item,))
 
 
 def map_of(key: Type, value: Type) -> Type:
-    """A map."""
+    """Return the type ``map(key, value)``."""
     return Type("map", (key, value))
 
 
 def optional_of(value: Type) -> Type:
-    """A value that may be absent."""
+    """Return the type of an optional, a value that may be absent."""
     return Type("optional", (value,))
 
 
@@ -60,8 +60,8 @@ class Declared(NamedTuple):
     bytes_min: int
     size_max: int = 0
     fields: "Mapping[str, Declared] | None" = None
-    key: "Declared | None" = None
-    item: "Declared | None" = None  # of a list or a map
+    key: "Declared | None" = None  # the type of a map's keys
+    item: "Declared | None" = None  # the type of a list's items or a map's values
 
 
 _TOKEN = re.compile(r"[\w.]+|[(),]")
@@ -91,7 +91,7 @@ class Bindings:
     """The types bound to an overload's type parameters, inferred from the arguments."""
 
     def __init__(self) -> None:
-        self.known: dict[str, Type] = {}
+        self.bound_types: dict[str, Type] = {}
 
     def accepts(self, wanted: Type, given: Type) -> bool:
         """Whether an argument of type ``given`` is assignable to ``wanted``."""
@@ -110,24 +110,25 @@ class Bindings:
         return all(self.accepts(one, other) for one, other in zip(wanted.parameters, given.parameters))
 
     def _bind(self, name: str, given: Type) -> bool:
-        known = self.known.get(name)
-        if known is None or known == given or (_has_parameter(known) and self.accepts(known, given)):
-            self.known[name] = given
+        """Unify the type parameter ``name`` with the type ``given``. Return False if they are incompatible."""
+        bound = self.bound_types.get(name)
+        if bound is None or bound == given or (_has_parameter(bound) and self.accepts(bound, given)):
+            self.bound_types[name] = given
             return True
-        if DYN in (known, given) or _has_open(given):
-            self.known[name] = DYN if DYN in (known, given) else known
-            return self.accepts(known, given)
-        if self.accepts(known, given):
+        if DYN in (bound, given) or _has_dyn(given):
+            self.bound_types[name] = DYN if DYN in (bound, given) else bound
+            return self.accepts(bound, given)
+        if self.accepts(bound, given):
             return True
-        if self.accepts(given, known):
-            self.known[name] = given
+        if self.accepts(given, bound):
+            self.bound_types[name] = given
             return True
         return False
 
     def resolved(self, type_: Type) -> Type:
         """Substitute the type parameters of a type. Unbound ones become dyn."""
         if type_.is_parameter:
-            return self.known.get(type_.name, DYN)
+            return self.bound_types.get(type_.name, DYN)
         if not type_.parameters:
             return type_
         return type_._replace(parameters=tuple(map(self.resolved, type_.parameters)))
@@ -144,6 +145,6 @@ def _has_parameter(type_: Type) -> bool:
     return type_.is_parameter or any(map(_has_parameter, type_.parameters))
 
 
-def _has_open(type_: Type) -> bool:
-    """Whether the type contains dyn or the element type of an empty list."""
-    return type_ == DYN or any(map(_has_open, type_.parameters))
+def _has_dyn(type_: Type) -> bool:
+    """Whether the type is dyn or contains dyn."""
+    return type_ == DYN or any(map(_has_dyn, type_.parameters))

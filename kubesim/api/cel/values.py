@@ -51,23 +51,24 @@ class Quantity(NamedTuple):
     text: str
 
     def compare(self, other: "Quantity") -> int:
-        """Below 0, 0 or above 0."""
+        """Return -1, 0 or 1 as this quantity is less than, equal to or greater than ``other``."""
         return quantities.compare(self.text, other.text)
 
 
 class Semver(NamedTuple):
-    """A semantic version: (major, minor, patch), the parts of a pre-release, the build."""
+    """A semantic version."""
 
-    numbers: tuple[int, int, int]
-    pre: tuple[str, ...]
+    numbers: tuple[int, int, int]  # major, minor, patch
+    pre: tuple[str, ...]  # the dot-separated identifiers of the pre-release
     build: str
 
     def compare(self, other: "Semver") -> int:
-        """Precedence of semver 2.0.0: below 0, 0 or above 0. The build does not count."""
+        """Return -1, 0 or 1 by the precedence rules of semver 2.0.0, which ignore the build."""
         mine, theirs = self._key(), other._key()
         return (mine > theirs) - (mine < theirs)
 
     def _key(self) -> tuple[Any, ...]:
+        # Numeric identifiers sort before alphanumeric ones, and a pre-release sorts before its release.
         parts = tuple((0, int(part), "") if part.isdigit() else (1, 0, part) for part in self.pre)
         return self.numbers, not self.pre, parts
 
@@ -83,7 +84,7 @@ class Struct(dict[str, Any]):
 
 
 class KeyedList(list[Any]):
-    """A list of type ``set``, or ``map`` with ``keys``: ``==`` ignores its order, and ``+`` merges."""
+    """A list whose ``x-kubernetes-list-type`` is ``set``, or ``map`` with ``keys``. CEL's ``==`` ignores its order, and ``+`` merges."""
 
     __slots__ = ("keys",)
 
@@ -92,11 +93,11 @@ class KeyedList(list[Any]):
         self.keys = keys
 
     def by_key(self, items: list[Any]) -> dict[str, Any]:
-        """Items by their identity in this list."""
+        """Index ``items`` by their values for this list's keys, or by the whole item if the list is a set."""
         return {repr([each.get(key) for key in self.keys] if self.keys and isinstance(each, dict) else each): each for each in items}
 
 
-NONE = Optional(())
+NONE = Optional(())  # CEL's optional.none()
 
 
 def to_json(value: Any) -> Any:
@@ -169,7 +170,7 @@ def equal(left: Any, right: Any) -> bool:
     return type(left) is type(right) and bool(left == right)
 
 
-def compared(left: Any, right: Any) -> int:
+def three_way_compare(left: Any, right: Any) -> int:
     """Three-way comparison: negative, 0 or positive. Raises CelError for unordered types."""
     ordered = (str, bytes, bool, Timestamp, Duration)
     if (is_number(left) and is_number(right)) or (type(left) is type(right) and isinstance(left, ordered)):
@@ -177,7 +178,7 @@ def compared(left: Any, right: Any) -> int:
     raise CelError("no such overload")
 
 
-def ranged(value: int, like: Any) -> Any:
+def check_overflow(value: int, like: Any) -> Any:
     """Convert an integer result to the type of ``like``. Raises CelError on overflow."""
     if isinstance(like, UInt):
         if not 0 <= value <= UINT_MAX:

@@ -34,7 +34,10 @@ def definition(
     ``columns`` are the printer columns, as (name, type, JSONPath).
     """
     singular = kind.lower()
-    plural = f"{singular[:-1]}ies" if singular.endswith("y") else f"{singular}es" if singular.endswith("s") else f"{singular}s"
+    if singular.endswith("y"):
+        plural = f"{singular[:-1]}ies"
+    else:
+        plural = f"{singular}es" if singular.endswith("s") else f"{singular}s"
     served: dict[str, Any] = {"name": version, "served": True, "storage": True, "schema": {"openAPIV3Schema": mapping(**fields)}}
     if "status" in fields:
         served["subresources"] = {"status": {}}

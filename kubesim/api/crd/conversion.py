@@ -1,6 +1,6 @@
-"""Webhook conversion: build the ConversionReview request and validate the response. No I/O.
+"""Convert custom resources between versions through a webhook: build the ConversionReview request and validate the response.
 
-Upstream: apiextensions-apiserver/pkg/apiserver/conversion/webhook_converter.go.
+The caller sends the request. Upstream: apiextensions-apiserver/pkg/apiserver/conversion/webhook_converter.go.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,8 +12,10 @@ from kubesim.types import Object
 REVIEW, GROUP = "ConversionReview", "apiextensions.k8s.io"
 VERSIONS = ("v1", "v1beta1")
 TIMEOUT_SECONDS = 30
-KEPT = ("name", "namespace", "uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
-        "ownerReferences", "finalizers", "managedFields", "generateName")  # fmt: skip
+PRESERVED_METADATA = (  # the fields that a webhook cannot change
+    "name", "namespace", "uid", "resourceVersion", "generation", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds",
+    "ownerReferences", "finalizers", "managedFields", "generateName",
+)  # fmt: skip
 
 
 class ConversionFailed(Exception):
@@ -31,20 +33,20 @@ def client_of(definition: Object) -> Mapping[str, Any] | None:
 
 def review_of(definition: Object, objects: Sequence[Object], api_version: str, uid: str) -> Object:
     """Build the ConversionReview request, in the first review version that both sides support."""
-    spoken = (definition["spec"]["conversion"].get("webhook") or {}).get("conversionReviewVersions") or VERSIONS
-    version = next((each for each in spoken if each in VERSIONS), "v1")
+    webhook_versions = (definition["spec"]["conversion"].get("webhook") or {}).get("conversionReviewVersions") or VERSIONS
+    version = next((each for each in webhook_versions if each in VERSIONS), "v1")
     request = {"uid": uid, "desiredAPIVersion": api_version, "objects": list(objects)}
     return {"kind": REVIEW, "apiVersion": f"{GROUP}/{version}", "request": request}
 
 
-def converted(review: Object, answer: Object) -> list[Object]:
-    """The objects of a response, with the metadata that a webhook may not change restored. Raises ConversionFailed."""
-    request, response = review["request"], answer.get("response")
+def converted(review: Object, reply: Object) -> list[Object]:
+    """Return the objects in a webhook's reply to ``review``, with their protected metadata restored. Raises ConversionFailed."""
+    request, response = review["request"], reply.get("response")
     if not isinstance(response, dict):
         raise ConversionFailed("no response provided")
-    if (answer.get("apiVersion"), answer.get("kind")) != (review["apiVersion"], REVIEW):
-        group, _, version = str(answer.get("apiVersion", "")).rpartition("/")
-        got = f"{group}/{version}, Kind={answer.get('kind', '')}"
+    if (reply.get("apiVersion"), reply.get("kind")) != (review["apiVersion"], REVIEW):
+        group, _, version = str(reply.get("apiVersion", "")).rpartition("/")
+        got = f"{group}/{version}, Kind={reply.get('kind', '')}"
         raise ConversionFailed(f"expected webhook response of {review['apiVersion']}, Kind={REVIEW}, got {got}")
     if response.get("uid", "") != request["uid"]:
         raise ConversionFailed(f"expected response.uid={quote(request['uid'])}, got {quote(response.get('uid', ''))}")
@@ -57,23 +59,23 @@ def converted(review: Object, answer: Object) -> list[Object]:
         count = len(request["objects"])
         raise ConversionFailed(f"webhook returned {len(objects)} objects, expected {count}")
     pairs = zip(request["objects"], objects)
-    return [_checked(given, obj, request["desiredAPIVersion"], index) for index, (given, obj) in enumerate(pairs)]
+    return [_validate_converted(original, obj, request["desiredAPIVersion"], index) for index, (original, obj) in enumerate(pairs)]
 
 
-def _checked(given: Object, obj: Any, api_version: str, index: int) -> Object:
-    place = f"invalid converted object at index {index}"
+def _validate_converted(original: Object, obj: Any, api_version: str, index: int) -> Object:
+    error_prefix = f"invalid converted object at index {index}"
     if not isinstance(obj, dict):
-        raise ConversionFailed(f"{place}: expected an object")
+        raise ConversionFailed(f"{error_prefix}: expected an object")
     if obj.get("apiVersion") != api_version:
-        raise ConversionFailed(f"{place}: invalid groupVersion (expected {api_version}, received {obj.get('apiVersion', '')})")
-    if obj.get("kind") != given.get("kind"):
-        raise ConversionFailed(f"{place}: invalid kind (expected {given.get('kind')}, received {obj.get('kind', '')})")
-    metadata, before = obj.get("metadata"), given.get("metadata") or {}
+        raise ConversionFailed(f"{error_prefix}: invalid groupVersion (expected {api_version}, received {obj.get('apiVersion', '')})")
+    if obj.get("kind") != original.get("kind"):
+        raise ConversionFailed(f"{error_prefix}: invalid kind (expected {original.get('kind')}, received {obj.get('kind', '')})")
+    metadata, old_metadata = obj.get("metadata"), original.get("metadata") or {}
     if not isinstance(metadata, dict):
-        raise ConversionFailed(f"{place}: invalid metadata of type {type(metadata).__name__} in converted object")
+        raise ConversionFailed(f"{error_prefix}: invalid metadata of type {type(metadata).__name__} in converted object")
     for name in ("name", "namespace", "uid"):
-        if metadata.get(name, "") != before.get(name, ""):
-            raise ConversionFailed(f"{place}: metadata.{name} mismatch: {metadata.get(name, '')} != {before.get(name, '')}")
-    kept = {name: before[name] for name in KEPT if name in before}
+        if metadata.get(name, "") != old_metadata.get(name, ""):
+            raise ConversionFailed(f"{error_prefix}: metadata.{name} mismatch: {metadata.get(name, '')} != {old_metadata.get(name, '')}")
+    kept = {name: old_metadata[name] for name in PRESERVED_METADATA if name in old_metadata}
     changed = {name: metadata[name] for name in ("labels", "annotations") if metadata.get(name)}
     return {**obj, "metadata": {**kept, **changed}}

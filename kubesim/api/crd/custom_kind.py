@@ -1,4 +1,6 @@
-"""Build the ``Kind`` of a custom resource from its CustomResourceDefinition.
+"""Build the ``Kind`` of a custom resource from its CustomResourceDefinition (the argument ``definition``).
+
+A ``Kind`` is the apiserver's description of a resource type: its names, defaulting, validation and printer columns.
 
 Upstream: apiextensions-apiserver/pkg/registry/customresource (strategy.go, status_strategy.go) and pkg/apiserver/customresource_handler.go.
 """
@@ -21,9 +23,10 @@ from kubesim.api.kinds.parts.table import UNKNOWN, age_cell, human_duration
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
 
-BLOCKING = frozenset((errors.NOT_FOUND, errors.REQUIRED, errors.TOO_LONG, errors.TOO_MANY, errors.TYPE_INVALID))
+# After a schema error with one of these reasons, the CEL rules are not evaluated.
+BLOCKING_REASONS = frozenset((errors.NOT_FOUND, errors.REQUIRED, errors.TOO_LONG, errors.TOO_MANY, errors.TYPE_INVALID))
 NOT_CHECKED = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation"
-SELF_TYPES = {"apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"type": "object"}}
+IMPLICIT_PROPERTIES = {"apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"type": "object"}}
 
 
 def storage_version(definition: Object) -> Object:
@@ -39,15 +42,15 @@ def schema_of(version: Object) -> Object:
 
 
 def kind_of(definition: Object, version: Object | None = None) -> Kind:
-    """The kind of a definition, at its storage version or at another one that it serves."""
+    """Build the Kind for one version of a CRD, by default its storage version."""
     version = version or storage_version(definition)
-    spec, given = definition["spec"], schema_of(version)
+    spec, version_schema = definition["spec"], schema_of(version)
     names, subresources = spec["names"], version.get("subresources") or {}
     has_status = subresources.get("status") is not None
     namespaced = spec["scope"] == "Namespaced"
-    schema = {**given, "properties": {**SELF_TYPES, **(given.get("properties") or {})}}
-    rules = compile_rules(given)
-    default_status = defaults.default({}, given).get("status")
+    schema = {**version_schema, "properties": {**IMPLICIT_PROPERTIES, **(version_schema.get("properties") or {})}}
+    rules = compile_rules(version_schema)
+    default_status = defaults.default({}, version_schema).get("status")
     return Kind(
         group=spec["group"],
         version=version["name"],
@@ -57,18 +60,18 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         namespaced=namespaced,
         short_names=tuple(names.get("shortNames") or ()),
         categories=tuple(names.get("categories") or ()),
-        schema=define(given),
+        schema=define(version_schema),
         subresources=tuple(name for name in ("status", "scale") if subresources.get(name) is not None),
-        default=lambda obj: defaults.default(obj, given),
-        prepare_create=partial(_prepare_create, default_status) if has_status else _same,
-        prepare_update=_prepare_update if has_status else _same_of_two,
+        default=lambda obj: defaults.default(obj, version_schema),
+        prepare_create=partial(_prepare_create, default_status) if has_status else _keep_created,
+        prepare_update=_prepare_update if has_status else _keep_updated,
         prepare_status=_prepare_status,
         validate=lambda obj: metadata_errors(obj, namespaced=namespaced, is_custom=True),
         validate_create=lambda obj: _object_errors(schema, rules, obj, None),
         validate_update=lambda new, old: [*metadata_update_errors(new, old), *_object_errors(schema, rules, new, old)],
         validate_status=lambda new, old: [*metadata_update_errors(new, old), *_object_errors(schema, rules, new, old)],
         columns=columns_of(version),
-        selectable_fields=_selectable(version),
+        selectable_fields=_field_getters(version),
         allow_unconditional_update=False,
         scale=subresources.get("scale"),
         is_custom=True,
@@ -78,20 +81,23 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
 
 
 def _in_version(definition: Object, api_version: str) -> Kind | None:
-    """The kind used for writes in another served version. None with webhook conversion, whose result has the storage schema."""
+    """Return the Kind for writes in another served version: the storage Kind, with that version's defaults and validation.
+
+    Return None if the version is not served, or if the CRD has a conversion webhook, whose output already has the storage schema.
+    """
     version = next((each for each in served_versions(definition) if each["name"] == api_version.rpartition("/")[2]), None)
     if version is None or client_of(definition) is not None:
         return None
-    given, stored = kind_of(definition, version), kind_of(definition)
-    checks = {name: getattr(given, name) for name in ("validate_create", "validate_update", "validate_status")}
-    return replace(stored, default=lambda obj: stored.default(given.default(obj)), **checks)
+    served, stored = kind_of(definition, version), kind_of(definition)
+    checks = {name: getattr(served, name) for name in ("validate_create", "validate_update", "validate_status")}
+    return replace(stored, default=lambda obj: stored.default(served.default(obj)), **checks)
 
 
-def _same(obj: Object) -> Object:
+def _keep_created(obj: Object) -> Object:
     return obj
 
 
-def _same_of_two(new: Object, old: Object) -> Object:
+def _keep_updated(new: Object, old: Object) -> Object:
     return new
 
 
@@ -120,23 +126,25 @@ def _prepare_status(new: Object, old: Object) -> Object:
 
 def _object_errors(schema: Object, rules: Rules | None, obj: Object, old: Object | None) -> list[FieldError]:
     """Validate an object against its schema, its list keys and, if the values are well-typed, its CEL rules."""
-    wrong = values.validate(obj, schema) if old is None else values.validate(obj, schema, "", old)
-    wrong += values.list_errors(obj, schema)
+    found = values.validate(obj, schema) if old is None else values.validate(obj, schema, "", old)
+    found += values.list_errors(obj, schema)
     if rules is None:
-        return wrong
-    if any(error.reason in BLOCKING for error in wrong):
-        return [*wrong, field.invalid(values.NO_PATH, None, NOT_CHECKED)]
-    return [*wrong, *rule_errors(rules, obj, old)]
+        return found
+    if any(error.reason in BLOCKING_REASONS for error in found):
+        return [*found, field.invalid(values.NO_PATH, None, NOT_CHECKED)]
+    return [*found, *rule_errors(rules, obj, old)]
 
 
-def _selectable(version: Object) -> Mapping[str, Callable[[Object], str]]:
+def _field_getters(version: Object) -> Mapping[str, Callable[[Object], str]]:
+    """Return a getter for each of a version's ``selectableFields``, keyed by the name that field selectors use."""
+
     def getter(path: str) -> Callable[[Object], str]:
-        return lambda obj: _text(paths.find(obj, path))
+        return lambda obj: _first_as_string(paths.find(obj, path))
 
     return {each["jsonPath"].removeprefix("."): getter(each["jsonPath"]) for each in version.get("selectableFields") or ()}
 
 
-def _text(found: Sequence[Any]) -> str:
+def _first_as_string(found: Sequence[Any]) -> str:
     if not found or found[0] is None:
         return ""
     if isinstance(found[0], bool):
@@ -149,19 +157,19 @@ def _text(found: Sequence[Any]) -> str:
 
 def columns_of(version: Object) -> tuple[Column, ...]:
     """The Name column and the version's printer columns; Name and Age if it has none."""
-    given = version.get("additionalPrinterColumns")
-    if not given:
+    printer_columns = version.get("additionalPrinterColumns")
+    if not printer_columns:
         return (NAME, Column("Age", "date", age_cell))
-    return (NAME, *(_column(each) for each in given))
+    return (NAME, *(_column(each) for each in printer_columns))
 
 
-def _column(given: Object) -> Column:
-    path, type_ = given["jsonPath"], given["type"]
+def _column(printer_column: Object) -> Column:
+    path, type_ = printer_column["jsonPath"], printer_column["type"]
 
     def cell(obj: Object, now_ns: int) -> Any:
         return _cell(paths.find(obj, path), type_, now_ns)
 
-    return Column(given["name"], type_, cell, given.get("priority", 0), given.get("format", ""))
+    return Column(printer_column["name"], type_, cell, printer_column.get("priority", 0), printer_column.get("format", ""))
 
 
 def _cell(found: Sequence[Any], type_: str, now_ns: int) -> Any:
@@ -170,13 +178,15 @@ def _cell(found: Sequence[Any], type_: str, now_ns: int) -> Any:
         return None
     value = found[0]
     if type_ == "integer":
-        return value if isinstance(value, int) and not isinstance(value, bool) else int(value) if isinstance(value, float) else None
+        if isinstance(value, float):
+            return int(value)
+        return value if isinstance(value, int) and not isinstance(value, bool) else None
     if type_ == "number":
         return value if isinstance(value, (int, float)) and not isinstance(value, bool) else None
     if type_ == "boolean":
         return value if isinstance(value, bool) else None
     if type_ == "string":
-        return value if isinstance(value, str) else ",".join(_text([each]) for each in found)
+        return value if isinstance(value, str) else ",".join(_first_as_string([each]) for each in found)
     return _age(value, now_ns)
 
 
@@ -196,9 +206,12 @@ def served_versions(definition: Object) -> list[Object]:
 
 
 def version_rank(name: str) -> tuple[int, ...] | tuple[Any, ...]:
-    """The rank of a version's name, the preferred one first. Upstream: apimachinery/pkg/version/helpers.go."""
-    for stage, word in enumerate(("", "beta", "alpha")):
-        head, found, tail = name.removeprefix("v").partition(word) if word else (name.removeprefix("v"), "", "")
-        if name.startswith("v") and head.isdigit() and (not word or (found and tail.isdigit())):
-            return (0, stage, -int(head), -int(tail or 0))
+    """Return a sort key for a version name such as ``v2beta1``: stable before beta before alpha, each newest first, then other names.
+
+    Upstream: apimachinery/pkg/version/helpers.go.
+    """
+    for stage, stage_name in enumerate(("", "beta", "alpha")):
+        major, found, minor = name.removeprefix("v").partition(stage_name) if stage_name else (name.removeprefix("v"), "", "")
+        if name.startswith("v") and major.isdigit() and (not stage_name or (found and minor.isdigit())):
+            return (0, stage, -int(major), -int(minor or 0))
     return (1, name)

@@ -1,5 +1,8 @@
 """Map a structural schema to CEL types with size bounds for cost estimation, and convert values to those types.
 
+A ``Declared`` is a CEL type, its smallest size in bytes as JSON, and its largest number of items or characters. If the schema sets no
+maximum, the bound is how many of the smallest items fit into one request.
+
 Upstream: apiserver/pkg/cel/common/schemas.go, apiserver/pkg/cel/limits.go, escaping.go.
 """
 
@@ -13,9 +16,15 @@ from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
 REQUEST_BYTES_MAX = 3 * 1024 * 1024
-TEXT_BYTES_MIN, BOOL_BYTES_MIN, NUMBER_BYTES_MIN, DURATION_BYTES_MIN, DATE_TIME_BYTES_MIN, DATE_BYTES = 2, 4, 1, 3, 21, 12
+# The length of the shortest JSON text of each type, as upstream counts it.
+TEXT_BYTES_MIN = 2
+BOOL_BYTES_MIN = 4
+NUMBER_BYTES_MIN = 1
+DURATION_BYTES_MIN = 3
+DATE_TIME_BYTES_MIN = 21
+DATE_BYTES = 12
 DURATION_SIZE_MAX = DATE_TIME_SIZE_MAX = 32
-_TIMES = {
+_TIME_FORMATS = {  # string format -> (CEL type, minimum bytes, maximum size)
     "duration": (DURATION, DURATION_BYTES_MIN, DURATION_SIZE_MAX),
     "date": (TIMESTAMP, DATE_BYTES, DATE_BYTES),
     "date-time": (TIMESTAMP, DATE_TIME_BYTES_MIN, DATE_TIME_SIZE_MAX),
@@ -25,7 +34,7 @@ _SCALARS = {
     "number": Declared(DOUBLE, NUMBER_BYTES_MIN),
     "integer": Declared(INT, NUMBER_BYTES_MIN),
 }
-KEY = Declared(STRING, TEXT_BYTES_MIN, 0)  # upstream gives the keys of maps no size
+MAP_KEY = Declared(STRING, TEXT_BYTES_MIN, 0)  # upstream gives the keys of maps no size
 TEXT: Object = {"type": "string"}
 ROOT_FIELDS: Object = {
     "apiVersion": TEXT, "kind": TEXT, "metadata": {"type": "object", "properties": {"name": TEXT, "generateName": TEXT}},
@@ -47,51 +56,51 @@ def escaped(name: str) -> str | None:
     return found if found.isidentifier() and found.isascii() else None
 
 
-def _spellings(name: str) -> tuple[str, ...]:
+def _cel_names(name: str) -> tuple[str, ...]:
     """The names by which rules can reference a property. A reserved word also works unescaped."""
     return (f"__{name}__", name) if name in RESERVED else (escaped(name) or name,)
 
 
-def declared(given: Object, name: str = "selfType", is_root: bool = False) -> Declared | None:
+def declared(schema: Object, name: str = "selfType", is_root: bool = False) -> Declared | None:
     """The CEL type of a schema, or None if it is not accessible to rules. ``name`` is the type name for an object."""
-    if given.get("x-kubernetes-int-or-string"):
-        most = given.get("maxLength")
-        return Declared(DYN, NUMBER_BYTES_MIN, REQUEST_BYTES_MAX - 2 if most is None else max(most, 0) * 4)
-    type_ = given.get("type")
+    if schema.get("x-kubernetes-int-or-string"):
+        limit = schema.get("maxLength")
+        return Declared(DYN, NUMBER_BYTES_MIN, REQUEST_BYTES_MAX - 2 if limit is None else max(limit, 0) * 4)
+    type_ = schema.get("type")
     if type_ == "array":
-        return _list(given, name)
+        return _list_type(schema, name)
     if type_ == "object":
-        more = given.get("additionalProperties")
-        return _map(given, more, name) if isinstance(more, dict) else _object(given, name, is_root)
+        additional = schema.get("additionalProperties")
+        return _map_type(schema, additional, name) if isinstance(additional, dict) else _object_type(schema, name, is_root)
     if type_ == "string":
-        return _text(given)
+        return _string_type(schema)
     return _SCALARS.get(type_ or "")
 
 
-def _list(given: Object, name: str) -> Declared | None:
-    items = given.get("items")
+def _list_type(schema: Object, name: str) -> Declared | None:
+    items = schema.get("items")
     item = declared(items, f"{name}.@idx", _is_embedded(items)) if isinstance(items, dict) else None
     if item is None:
         return None
-    most = given.get("maxItems")
-    size = max(most, 0) if most is not None else (REQUEST_BYTES_MAX - 2) // (item.bytes_min + 1)
+    limit = schema.get("maxItems")
+    size = max(limit, 0) if limit is not None else (REQUEST_BYTES_MAX - 2) // (item.bytes_min + 1)  # 2 brackets; 1 comma per item
     return Declared(list_of(item.type), 2, size, item=item)
 
 
-def _map(given: Object, more: Object, name: str) -> Declared | None:
-    value = declared(more, f"{name}.@elem", _is_embedded(more))
+def _map_type(schema: Object, additional: Object, name: str) -> Declared | None:
+    value = declared(additional, f"{name}.@elem", _is_embedded(additional))
     if value is None:
         return None
-    most = given.get("maxProperties")
-    size = max(most, 0) if most is not None else (REQUEST_BYTES_MAX - 2) // (value.bytes_min + 6)
-    return Declared(map_of(STRING, value.type), 2, size, key=KEY, item=value)
+    limit = schema.get("maxProperties")
+    size = max(limit, 0) if limit is not None else (REQUEST_BYTES_MAX - 2) // (value.bytes_min + 6)  # 6 for key and punctuation
+    return Declared(map_of(STRING, value.type), 2, size, key=MAP_KEY, item=value)
 
 
-def _object(given: Object, name: str, is_root: bool) -> Declared:
-    properties = given.get("properties") or {}
+def _object_type(schema: Object, name: str, is_root: bool) -> Declared:
+    properties = schema.get("properties") or {}
     if is_root and not _has_root_fields(properties):
         properties = {**properties, **ROOT_FIELDS}
-    required = given.get("required") or ()
+    required = schema.get("required") or ()
     fields: dict[str, Declared] = {}
     bytes_min = 2
     for key, inner in properties.items():
@@ -100,9 +109,9 @@ def _object(given: Object, name: str, is_root: bool) -> Declared:
         if found is None:
             continue
         if field is not None:
-            fields |= dict.fromkeys(_spellings(key), found)
+            fields |= dict.fromkeys(_cel_names(key), found)
         if key in required and inner.get("default") is None:
-            bytes_min += len(key.encode()) + found.bytes_min + 4
+            bytes_min += len(key.encode()) + found.bytes_min + 4  # two quotes, a colon and a comma
     return Declared(Type("object", (), name), bytes_min, fields=fields)
 
 
@@ -111,48 +120,48 @@ def _has_root_fields(properties: Object) -> bool:
     return {"kind", "apiVersion"} <= properties.keys() and {"name", "generateName"} <= metadata.keys()
 
 
-def _is_embedded(given: Object) -> bool:
-    return given.get("x-kubernetes-embedded-resource") is True
+def _is_embedded(schema: Object) -> bool:
+    return schema.get("x-kubernetes-embedded-resource") is True
 
 
-def _text(given: Object) -> Declared:
-    form, most = given.get("format", ""), given.get("maxLength")
-    if form in _TIMES:
-        return Declared(*_TIMES[form])
-    if form == "byte":
-        return Declared(BYTES, TEXT_BYTES_MIN, max(most, 0) if most is not None else REQUEST_BYTES_MAX - 2)
-    if most is not None:
-        return Declared(STRING, TEXT_BYTES_MIN, max(most, 0) * 4)
-    if given.get("enum"):
-        return Declared(STRING, TEXT_BYTES_MIN, max((len(each.encode()) for each in given["enum"] if isinstance(each, str)), default=0))
+def _string_type(schema: Object) -> Declared:
+    format_name, limit = schema.get("format", ""), schema.get("maxLength")
+    if format_name in _TIME_FORMATS:
+        return Declared(*_TIME_FORMATS[format_name])
+    if format_name == "byte":
+        return Declared(BYTES, TEXT_BYTES_MIN, max(limit, 0) if limit is not None else REQUEST_BYTES_MAX - 2)
+    if limit is not None:
+        return Declared(STRING, TEXT_BYTES_MIN, max(limit, 0) * 4)  # up to 4 bytes per character
+    if schema.get("enum"):
+        return Declared(STRING, TEXT_BYTES_MIN, max((len(each.encode()) for each in schema["enum"] if isinstance(each, str)), default=0))
     return Declared(STRING, TEXT_BYTES_MIN, REQUEST_BYTES_MAX - 2)
 
 
-def cardinality_max(of: Declared) -> int:
-    """How often a value can occur in one object at most."""
-    return REQUEST_BYTES_MAX // (of.bytes_min + 1)
+def cardinality_max(type_: Declared) -> int:
+    """Return how many values of a type fit into one request at most."""
+    return REQUEST_BYTES_MAX // (type_.bytes_min + 1)
 
 
-def objects_of(of: Declared) -> dict[str, Mapping[str, Declared]]:
-    """The fields of every object type in a type, by the type's name."""
+def objects_of(type_: Declared) -> dict[str, Mapping[str, Declared]]:
+    """Return the fields of every object type nested in a type, keyed by the object type's name."""
     found: dict[str, Mapping[str, Declared]] = {}
-    _collect(of, found)
+    _collect(type_, found)
     return found
 
 
-def _collect(of: Declared, found: dict[str, Mapping[str, Declared]]) -> None:
-    if of.fields is not None:
-        found[of.type.of] = of.fields
-        for field in of.fields.values():
+def _collect(type_: Declared, found: dict[str, Mapping[str, Declared]]) -> None:
+    if type_.fields is not None:
+        found[type_.type.of] = type_.fields
+        for field in type_.fields.values():
             _collect(field, found)
-    elif of.item is not None:
-        _collect(of.item, found)
+    elif type_.item is not None:
+        _collect(type_.item, found)
 
 
 # -- values --
 
 Convert = Callable[[Any], Any]
-_FORMS: dict[str, Convert] = {
+_FORMAT_CONVERTERS: dict[str, Convert] = {
     "byte": base64.b64decode,
     "date": lambda text: Timestamp(parse_time(f"{text}T00:00:00Z")),
     "date-time": lambda text: Timestamp(parse_time(text)),
@@ -160,41 +169,42 @@ _FORMS: dict[str, Convert] = {
 }
 
 
-def converter(given: Object) -> Convert | None:
+def converter(schema: Object) -> Convert | None:
     """A function that converts valid values of a schema to their CEL types, or None if no conversion is needed."""
-    type_ = given.get("type")
+    type_ = schema.get("type")
     if type_ == "number":
         return lambda value: float(value) if isinstance(value, int) and not isinstance(value, bool) else value
     if type_ == "string":
-        change = _FORMS.get(given.get("format", ""))
-        return None if change is None else lambda value: change(value) if isinstance(value, str) else value
-    if type_ == "array" and isinstance(given.get("items"), dict):
-        return _list_converter(given)
-    return _object_converter(given) if type_ == "object" else None
+        convert_value = _FORMAT_CONVERTERS.get(schema.get("format", ""))
+        return None if convert_value is None else lambda value: convert_value(value) if isinstance(value, str) else value
+    if type_ == "array" and isinstance(schema.get("items"), dict):
+        return _list_converter(schema)
+    return _object_converter(schema) if type_ == "object" else None
 
 
-def _list_converter(given: Object) -> Convert | None:
-    item, is_keyed = converter(given["items"]), given.get("x-kubernetes-list-type") in ("set", "map")
-    if item is None and not is_keyed:
+def _list_converter(schema: Object) -> Convert | None:
+    convert_item = converter(schema["items"])
+    is_keyed = schema.get("x-kubernetes-list-type") in ("set", "map")
+    if convert_item is None and not is_keyed:
         return None
-    keys = tuple(_spellings(key)[0] for key in given.get("x-kubernetes-list-map-keys") or ())
+    keys = tuple(_cel_names(key)[0] for key in schema.get("x-kubernetes-list-map-keys") or ())
 
     def convert(value: Any) -> Any:
         if not isinstance(value, list):
             return value
-        items = value if item is None else [*map(item, value)]
+        items = value if convert_item is None else [*map(convert_item, value)]
         return KeyedList(items, keys) if is_keyed else items
 
     return convert
 
 
-def _object_converter(given: Object) -> Convert | None:
+def _object_converter(schema: Object) -> Convert | None:
     """Build a converter that escapes property names and drops null properties."""
-    more, properties = given.get("additionalProperties"), given.get("properties") or {}
-    fields = {key: change for key, inner in properties.items() if (change := converter(inner)) is not None}
-    rest = converter(more) if isinstance(more, dict) else None
-    names = {key: _spellings(key) for key in properties if _spellings(key) != (key,)}
-    if not fields and rest is None and not names and not any(inner.get("nullable") for inner in properties.values()):
+    additional, properties = schema.get("additionalProperties"), schema.get("properties") or {}
+    converters = {key: convert_value for key, inner in properties.items() if (convert_value := converter(inner)) is not None}
+    convert_additional = converter(additional) if isinstance(additional, dict) else None
+    cel_names = {key: _cel_names(key) for key in properties if _cel_names(key) != (key,)}
+    if not converters and convert_additional is None and not cel_names and not any(inner.get("nullable") for inner in properties.values()):
         return None
 
     def convert(value: Any) -> Any:
@@ -203,8 +213,8 @@ def _object_converter(given: Object) -> Convert | None:
         found = {}
         for key, inner in value.items():
             if inner is not None or key not in properties:
-                change = fields.get(key, rest)
-                found.update(dict.fromkeys(names.get(key, (key,)), inner if change is None else change(inner)))
+                convert_value = converters.get(key, convert_additional)
+                found.update(dict.fromkeys(cel_names.get(key, (key,)), inner if convert_value is None else convert_value(inner)))
         return found
 
     return convert

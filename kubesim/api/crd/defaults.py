@@ -9,34 +9,36 @@ from typing import Any
 from kubesim.types import Object
 
 
-def default(value: Any, given: Object) -> Any:
+def default(value: Any, schema: Object) -> Any:
     """Apply schema defaults and drop nulls in non-nullable fields. Returns the same object if nothing changes."""
     if isinstance(value, dict):
-        return _default_object(value, given)
-    if isinstance(value, list) and isinstance(given.get("items"), dict):
-        items = given["items"]
-        new = [default(_filled(item, items), items) for item in value]
+        return _default_object(value, schema)
+    if isinstance(value, list) and isinstance(schema.get("items"), dict):
+        items = schema["items"]
+        new = [default(_replace_null(item, items), items) for item in value]
         return value if all(one is other for one, other in zip(new, value)) else new
     return value
 
 
-def _default_object(value: Object, given: Object) -> Object:
-    properties, more = given.get("properties") or {}, given.get("additionalProperties")
+def _default_object(value: Object, schema: Object) -> Object:
+    properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
     new: Object = {}
     for key, item in value.items():
-        inner = properties.get(key, more if isinstance(more, dict) else None)
-        if inner is None:
+        item_schema = properties.get(key, additional if isinstance(additional, dict) else None)
+        if item_schema is None:
             new[key] = item
-        elif item is None and not inner.get("nullable") and "default" not in inner and key in properties:
-            continue
+        elif item is None and not item_schema.get("nullable") and "default" not in item_schema and key in properties:
+            continue  # drop a null that is not allowed and has no default
         else:
-            new[key] = default(_filled(item, inner), inner)
-    for key, inner in properties.items():
-        if key not in new and inner.get("default") is not None:
-            new[key] = default(deepcopy(inner["default"]), inner)
+            new[key] = default(_replace_null(item, item_schema), item_schema)
+    for key, item_schema in properties.items():
+        if key not in new and item_schema.get("default") is not None:
+            new[key] = default(deepcopy(item_schema["default"]), item_schema)
     return value if len(new) == len(value) and all(new[key] is value.get(key) for key in new) else new
 
 
-def _filled(item: Any, inner: Object) -> Any:
-    """Default a value. A null in a non-nullable field is replaced by the default."""
-    return deepcopy(inner["default"]) if item is None and not inner.get("nullable") and inner.get("default") is not None else item
+def _replace_null(item: Any, item_schema: Object) -> Any:
+    """Return a copy of the schema's default if ``item`` is null and the schema is not nullable. Otherwise return ``item``."""
+    if item is None and not item_schema.get("nullable") and item_schema.get("default") is not None:
+        return deepcopy(item_schema["default"])
+    return item

@@ -13,7 +13,7 @@ from kubesim.api import schema
 from kubesim.api.schema import Definition, Field
 from kubesim.types import Object
 
-FINALIZER = "customresourcecleanup.apiextensions.k8s.io"  # held by a CRD until its custom resources are deleted
+FINALIZER = "customresourcecleanup.apiextensions.k8s.io"  # stays on a CRD until its custom resources are deleted
 META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 ANYTHING = Field("*")
 SCALARS = {name: Field(code, is_custom=True) for name, code in (("string", "s"), ("integer", "l"), ("number", "n"), ("boolean", "b"))}
@@ -29,33 +29,41 @@ def define(schema_of_version: Object) -> str:
     return name
 
 
-def _define_object(given: Object, name: str, is_resource: bool, is_below_open: bool = False) -> None:
-    is_open = given.get("x-kubernetes-preserve-unknown-fields") is True
-    fields = {key: _field(each, f"{name}.{key}", is_open or is_below_open) for key, each in (given.get("properties") or {}).items()}
+def _define_object(openapi: Object, name: str, is_resource: bool, is_below_open: bool = False) -> None:
+    """Register the schema of an object, and those of the objects nested in it.
+
+    ``is_resource`` adds apiVersion, kind and metadata. ``is_below_open`` means that an ancestor has
+    ``x-kubernetes-preserve-unknown-fields``.
+    """
+    is_open = openapi.get("x-kubernetes-preserve-unknown-fields") is True
+    fields = {key: _field(each, f"{name}.{key}", is_open or is_below_open) for key, each in (openapi.get("properties") or {}).items()}
     if is_resource:
         fields = {**fields, **TYPE_FIELDS}
-    map_type = given.get("x-kubernetes-map-type", "")
-    schema.learn(Definition(name, fields, tuple(given.get("required") or ()), "@", map_type, True, is_open, is_below_open))
+    map_type = openapi.get("x-kubernetes-map-type", "")
+    schema.learn(Definition(name, fields, tuple(openapi.get("required") or ()), "@", map_type, True, is_open, is_below_open))
 
 
-def _field(given: Object, name: str, is_below_open: bool) -> Field:
-    if given.get("x-kubernetes-int-or-string"):
+def _field(openapi: Object, name: str, is_below_open: bool) -> Field:
+    """Convert an OpenAPI schema to a ``Field``. Its type codes ("a" list, "m" map, "@" struct, "x" int-or-string) are from ``schema``."""
+    if openapi.get("x-kubernetes-int-or-string"):
         return Field("x", is_custom=True)
-    type_ = given.get("type")
+    type_ = openapi.get("type")
     if type_ == "object":
-        is_resource = given.get("x-kubernetes-embedded-resource") is True
-        more = given.get("additionalProperties")
-        if not given.get("properties") and isinstance(more, dict):
-            return Field("m", _field(more, f"{name}.*", is_below_open), map_type=given.get("x-kubernetes-map-type", ""), is_custom=True)
-        if not given.get("properties") and not is_resource and (more is True or given.get("x-kubernetes-preserve-unknown-fields")):
-            return ANYTHING._replace(map_type=given.get("x-kubernetes-map-type", ""))
-        _define_object(given, name, is_resource, is_below_open)
-        return Field("@", ref=name, map_type=given.get("x-kubernetes-map-type", ""))
-    if type_ == "array" and isinstance(given.get("items"), dict):
-        item = _field(given["items"], f"{name}[]", is_below_open)
-        keys = tuple(given.get("x-kubernetes-list-map-keys") or ())
-        properties = given["items"].get("properties") or {}
+        is_resource = openapi.get("x-kubernetes-embedded-resource") is True
+        additional = openapi.get("additionalProperties")
+        map_type = openapi.get("x-kubernetes-map-type", "")
+        if not openapi.get("properties"):
+            if isinstance(additional, dict):
+                return Field("m", _field(additional, f"{name}.*", is_below_open), map_type=map_type, is_custom=True)
+            if not is_resource and (additional is True or openapi.get("x-kubernetes-preserve-unknown-fields")):
+                return ANYTHING._replace(map_type=map_type)
+        _define_object(openapi, name, is_resource, is_below_open)
+        return Field("@", ref=name, map_type=map_type)
+    if type_ == "array" and isinstance(openapi.get("items"), dict):
+        item = _field(openapi["items"], f"{name}[]", is_below_open)
+        keys = tuple(openapi.get("x-kubernetes-list-map-keys") or ())
+        properties = openapi["items"].get("properties") or {}
         defaults = tuple((key, properties[key]["default"]) for key in keys if "default" in properties.get(key, ()))
-        list_type = given.get("x-kubernetes-list-type", "atomic")
+        list_type = openapi.get("x-kubernetes-list-type", "atomic")
         return Field("a", item, list_type=list_type, list_keys=keys, is_custom=True, key_defaults=defaults)
     return SCALARS.get(str(type_), ANYTHING)

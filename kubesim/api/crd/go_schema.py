@@ -9,28 +9,30 @@ from typing import Any
 from kubesim.types import Object
 
 
-def _each(value: Any) -> Any:
-    return [shown(item) for item in value]
+def _schema_list(value: Any) -> Any:
+    return [as_go_struct(item) for item in value]
 
 
-def _by_name(value: Any) -> Any:
-    return {key: shown(value[key]) for key in sorted(value)}
+def _schema_map(value: Any) -> Any:
+    return {key: as_go_struct(value[key]) for key in sorted(value)}
 
 
-def _one(value: Any) -> Any:
-    return shown(value)
+def _single_schema(value: Any) -> Any:
+    return as_go_struct(value)
 
 
-def _items(value: Any) -> Any:
-    return {"Schema": None, "JSONSchemas": _each(value)} if isinstance(value, list) else {"Schema": shown(value), "JSONSchemas": None}
+def _schema_or_array(value: Any) -> Any:
+    if isinstance(value, list):
+        return {"Schema": None, "JSONSchemas": _schema_list(value)}
+    return {"Schema": as_go_struct(value), "JSONSchemas": None}
 
 
-def _more(value: Any) -> Any:
-    return {"Allows": value, "Schema": None} if isinstance(value, bool) else {"Allows": True, "Schema": shown(value)}
+def _schema_or_bool(value: Any) -> Any:
+    return {"Allows": value, "Schema": None} if isinstance(value, bool) else {"Allows": True, "Schema": as_go_struct(value)}
 
 
-def rules_shown(value: Any) -> Any:
-    """The structs of validation rules."""
+def rules_as_go_structs(value: Any) -> Any:
+    """Convert ``x-kubernetes-validations`` to the form of Go's ValidationRule structs."""
     return [
         {
             "Rule": each.get("rule", ""), "Message": each.get("message", ""), "MessageExpression": each.get("messageExpression", ""),
@@ -40,7 +42,7 @@ def rules_shown(value: Any) -> Any:
     ]  # fmt: skip
 
 
-def _documents(value: Any) -> Any:
+def _external_docs(value: Any) -> Any:
     return {"Description": value.get("description", ""), "URL": value.get("url", "")}
 
 
@@ -61,18 +63,20 @@ FIELDS = (  # (JSON name, Go name, zero value), in struct order
     ("x-kubernetes-list-map-keys", "XListMapKeys", None), ("x-kubernetes-list-type", "XListType", None),
     ("x-kubernetes-map-type", "XMapType", None), ("x-kubernetes-validations", "XValidations", None),
 )  # fmt: skip
-INSIDE: Mapping[str, Callable[[Any], Any]] = {
-    "items": _items, "allOf": _each, "oneOf": _each, "anyOf": _each, "not": _one, "properties": _by_name, "definitions": _by_name,
-    "patternProperties": _by_name, "additionalProperties": _more, "additionalItems": _more, "externalDocs": _documents,
-    "x-kubernetes-validations": rules_shown,
+# The converters for the keywords whose values contain nested schemas or structs.
+NESTED_CONVERTERS: Mapping[str, Callable[[Any], Any]] = {
+    "items": _schema_or_array, "allOf": _schema_list, "oneOf": _schema_list, "anyOf": _schema_list, "not": _single_schema,
+    "properties": _schema_map, "definitions": _schema_map, "patternProperties": _schema_map,
+    "additionalProperties": _schema_or_bool, "additionalItems": _schema_or_bool, "externalDocs": _external_docs,
+    "x-kubernetes-validations": rules_as_go_structs,
 }  # fmt: skip
 
 
-def shown(given: Object) -> Object:
-    """The struct of a schema."""
+def as_go_struct(schema: Object) -> Object:
+    """Convert a schema to the form of Go's JSONSchemaProps struct."""
     found: Object = {}
-    for name, go_name, absent in FIELDS:
-        value = given.get(name, absent)
-        change = INSIDE.get(name)
-        found[go_name] = value if change is None or value is None else change(value)
+    for name, go_name, zero in FIELDS:
+        value = schema.get(name, zero)
+        convert = NESTED_CONVERTERS.get(name)
+        found[go_name] = value if convert is None or value is None else convert(value)
     return found

@@ -1,8 +1,10 @@
-"""Karpenter's kinds without schemas, for clusters and dumps that have its objects but not its definitions."""
+"""CRDs for Karpenter's kinds that accept any spec and status. They serve clusters and cluster dumps that have Karpenter's objects but not
+its CRDs.
+"""
 
 from kubesim.api.crd.build import ANYTHING, definition
 
-KINDS = (
+KINDS = (  # (kind, group, version)
     ("NodePool", "karpenter.sh", "v1"),
     ("EC2NodeClass", "karpenter.k8s.aws", "v1"),
     ("NodeClass", "eks.amazonaws.com", "v1"),

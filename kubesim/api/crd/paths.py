@@ -1,6 +1,6 @@
 """Read and write values at the simple JSONPaths that CRDs use, such as ``.spec.replicas``.
 
-Upstream: k8s.io/client-go/util/jsonpath as printer and selectable columns use it; the dot notation of scale paths.
+Printer columns, selectable fields and the scale subresource use these paths. This is a subset of k8s.io/client-go/util/jsonpath.
 """
 
 import re
@@ -13,8 +13,11 @@ _STEP = re.compile(r"\.([^.\[\]]+)|\[(\d+)\]|\['([^']+)'\]|\[\?\(@\.([\w.-]+)\s*
 
 
 def steps_of(path: str) -> list[tuple[str, Any]] | None:
-    """The steps of a path: ("field", name), ("index", n), ("where", (field, text)), ("all", None); None for one that is not understood."""
-    text = path.replace("\\.", "\0")
+    """Parse a path into steps, or return None if its syntax is not supported.
+
+    A step is ("field", name), ("index", n), ("where", (field, text)) for ``[?(@.field == "text")]``, or ("all", None) for ``[*]``.
+    """
+    text = path.replace("\\.", "\0")  # hide escaped dots from the pattern
     steps: list[tuple[str, Any]] = []
     position = 0
     while position < len(text):
@@ -37,26 +40,26 @@ def steps_of(path: str) -> list[tuple[str, Any]] | None:
 def find(obj: Any, path: str) -> list[Any]:
     """All values that match a path."""
     found = [obj]
-    for kind, what in steps_of(path) or [("index", -1)]:
-        found = [inner for value in found for inner in _inside(value, kind, what)]
+    for kind, argument in steps_of(path) or [("index", -1)]:  # an empty or unsupported path gets a step that matches nothing
+        found = [inner for value in found for inner in _apply_step(value, kind, argument)]
     return found
 
 
-def _inside(value: Any, kind: str, what: Any) -> Sequence[Any]:
+def _apply_step(value: Any, kind: str, argument: Any) -> Sequence[Any]:
     if kind == "field":
-        return (value[what],) if isinstance(value, dict) and what in value else ()
+        return (value[argument],) if isinstance(value, dict) and argument in value else ()
     if not isinstance(value, list):
         return ()
     if kind == "index":
-        return value[what : what + 1] if what >= 0 else ()
+        return value[argument : argument + 1] if argument >= 0 else ()
     if kind == "all":
         return value
-    name, text = what
+    name, text = argument
     return [item for item in value if isinstance(item, dict) and str(item.get(name)) == text]
 
 
 def put(obj: Object, path: str, value: Any) -> Object:
-    """A copy of an object with ``value`` at a path of plain fields. None removes the field."""
+    """Return a copy of an object with ``value`` at a path that has only field names. A value of None removes the field."""
     return _put(obj, path.lstrip(".").split("."), value)
 
 

@@ -1,4 +1,4 @@
-"""Convert the OpenAPI schema of a built-in kind to a structural schema, from which ``declared`` derives CEL types.
+"""Convert the OpenAPI schema of a built-in kind to a structural schema, from which ``declared.py`` derives CEL types.
 
 A recursive reference becomes an object without fields. Quantities have no published type, so type-checked expressions cannot reference
 them.
@@ -13,7 +13,7 @@ from kubesim.types import Object
 
 OBJECT: Object = {"type": "object"}
 METADATA = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
-_SCALARS: dict[str, Object] = {
+_SCALARS: dict[str, Object] = {  # keyed by the type codes of ``kubesim.api.schema``
     "s": {"type": "string"}, "y": {"type": "string", "format": "byte"}, "t": {"type": "string", "format": "date-time"},
     "u": {"type": "string", "format": "date-time"}, "i": {"type": "integer"}, "l": {"type": "integer"}, "b": {"type": "boolean"},
     "n": {"type": "number"}, "x": {"x-kubernetes-int-or-string": True}, "o": OBJECT, "q": {}, "*": {},
@@ -23,22 +23,22 @@ _SCALARS: dict[str, Object] = {
 @cache
 def structural(name: str) -> Object:
     """The schema of a definition ("io.k8s.api.core.v1.Pod") with all references inlined."""
-    return _definition(name, frozenset())
+    return _definition_schema(name, frozenset())
 
 
-def _definition(name: str, above: frozenset[str]) -> Object:
-    known = schema.definition(name)
-    if known is None or name in above:
+def _definition_schema(name: str, ancestors: frozenset[str]) -> Object:
+    definition = schema.definition(name)
+    if definition is None or name in ancestors:
         return OBJECT
-    if not known.fields:
-        return _SCALARS.get(known.code, OBJECT)
-    return {"type": "object", "properties": {key: _field(field, above | {name}) for key, field in known.fields.items()}}
+    if not definition.fields:
+        return _SCALARS.get(definition.code, OBJECT)
+    return {"type": "object", "properties": {key: _field_schema(field, ancestors | {name}) for key, field in definition.fields.items()}}
 
 
-def _field(field: schema.Field, above: frozenset[str]) -> Object:
+def _field_schema(field: schema.Field, ancestors: frozenset[str]) -> Object:
     if field.code == "@":
-        return _definition(field.ref, above)
+        return _definition_schema(field.ref, ancestors)
     if field.item is None:
         return _SCALARS[field.code]
-    inner = _field(field.item, above)
-    return {"type": "array", "items": inner} if field.code == "a" else {"type": "object", "additionalProperties": inner}
+    item_schema = _field_schema(field.item, ancestors)
+    return {"type": "array", "items": item_schema} if field.code == "a" else {"type": "object", "additionalProperties": item_schema}

@@ -25,49 +25,49 @@ MESSAGE_BYTES_MAX = 5 * 1024
 class Rule(NamedTuple):
     """A compiled rule. ``is_transition`` means that it references ``oldSelf``."""
 
-    given: Object
+    spec: Object  # the entry of ``x-kubernetes-validations``
     program: cel.Program
     is_transition: bool
-    message: cel.Program | None
+    message: cel.Program | None  # the compiled ``messageExpression``
 
     @property
-    def takes_none(self) -> bool:
+    def has_optional_old_self(self) -> bool:
         """Whether the rule also runs when there is no old value."""
-        return self.given.get("optionalOldSelf") is True
+        return self.spec.get("optionalOldSelf") is True
 
 
 class Rules(NamedTuple):
-    """The rules of a schema node and its children. A child without rules is None."""
+    """The compiled rules of a schema node and of its descendants. Subtrees without rules are left out."""
 
-    own: tuple[Rule, ...]
-    type: str
+    node_rules: tuple[Rule, ...]  # the rules on this node itself
+    type: str  # the node's OpenAPI type, which error messages show
     properties: dict[str, "Rules"]
-    values: "Rules | None"  # of a map or a list
+    values: "Rules | None"  # the rules for a map's values or a list's items
     list_keys: tuple[str, ...]
     convert: Convert | None = None  # converts JSON values to CEL types; set only if this node has rules
 
 
-def compile_rules(given: Object) -> Rules | None:
+def compile_rules(schema: Object) -> Rules | None:
     """Compile every rule of a schema; None when it has none. Raises CompileError."""
-    own = tuple(_compiled(each) for each in given.get("x-kubernetes-validations") or ())
-    properties = {key: rules for key, each in (given.get("properties") or {}).items() if (rules := compile_rules(each)) is not None}
-    inner = next((each for each in (given.get("items"), given.get("additionalProperties")) if isinstance(each, dict)), None)
+    node_rules = tuple(_compile_rule(each) for each in schema.get("x-kubernetes-validations") or ())
+    properties = {key: rules for key, each in (schema.get("properties") or {}).items() if (rules := compile_rules(each)) is not None}
+    inner = next((each for each in (schema.get("items"), schema.get("additionalProperties")) if isinstance(each, dict)), None)
     values = compile_rules(inner) if inner is not None else None
-    if not own and not properties and values is None:
+    if not node_rules and not properties and values is None:
         return None
-    keys = tuple(given.get("x-kubernetes-list-map-keys") or ())
-    return Rules(own, given.get("type", ""), properties, values, keys, converter(given) if own else None)
+    keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
+    return Rules(node_rules, schema.get("type", ""), properties, values, keys, converter(schema) if node_rules else None)
 
 
-def _compiled(given: Object) -> Rule:
-    message = cel.compile_expression(given["messageExpression"], ("self", "oldSelf")) if given.get("messageExpression") else None
+def _compile_rule(spec: Object) -> Rule:
+    message = cel.compile_expression(spec["messageExpression"], ("self", "oldSelf")) if spec.get("messageExpression") else None
     try:
-        return Rule(given, cel.compile_expression(given["rule"], ("self",)), False, message)
-    except cel.CompileError:
-        return Rule(given, cel.compile_expression(given["rule"], ("self", "oldSelf")), True, message)
+        return Rule(spec, cel.compile_expression(spec["rule"], ("self",)), False, message)
+    except cel.CompileError:  # a rule that compiles only with oldSelf is a transition rule
+        return Rule(spec, cel.compile_expression(spec["rule"], ("self", "oldSelf")), True, message)
 
 
-class _NoMore(Exception):
+class _StopValidation(Exception):
     """An error that stops the evaluation of all remaining rules."""
 
     def __init__(self, error: FieldError) -> None:
@@ -76,50 +76,56 @@ class _NoMore(Exception):
 
 
 def rule_errors(rules: Rules, value: Any, old: Any = None) -> Iterator[FieldError]:
-    """The rules that an object breaks. ``old`` is the object before, None for a new one. O(value · rules), within upstream's budget."""
+    """Yield an error for each rule that an object violates. ``old`` is None on create. O(value · rules), within the cost budget."""
     try:
         yield from _errors(rules, value, old, "", Budget(), True)
-    except _NoMore as last:
-        yield last.error
+    except _StopValidation as stop:
+        yield stop.error
 
 
 def _errors(rules: Rules, value: Any, old: Any, path: str, budget: Budget, is_root: bool = False) -> Iterator[FieldError]:
-    shown, shown_old = (_root_view(value), _root_view(old)) if is_root else (value, old)
+    cel_value, cel_old = (_root_view(value), _root_view(old)) if is_root else (value, old)
     if rules.convert is not None:
-        shown, shown_old = rules.convert(shown), rules.convert(shown_old) if shown_old is not None else None
-    is_same = old is not None and value == old
-    for rule in rules.own:
-        if (rule.is_transition and old is None and not rule.takes_none) or (is_same and not rule.is_transition):
+        cel_value = rules.convert(cel_value)
+        cel_old = rules.convert(cel_old) if cel_old is not None else None
+    is_unchanged = old is not None and value == old
+    for rule in rules.node_rules:
+        if (rule.is_transition and old is None and not rule.has_optional_old_self) or (is_unchanged and not rule.is_transition):
             continue
-        former = (NONE if old is None else Optional((shown_old,))) if rule.takes_none else shown_old
-        bindings = {"self": shown, "oldSelf": former} if rule.is_transition or rule.message is not None else {"self": shown}
+        old_self = cel_old
+        if rule.has_optional_old_self:
+            old_self = NONE if old is None else Optional((cel_old,))
+        bindings = {"self": cel_value, "oldSelf": old_self} if rule.is_transition or rule.message is not None else {"self": cel_value}
         try:
-            holds = rule.program.evaluate(bindings, budget)
+            result = rule.program.evaluate(bindings, budget)
         except OutOfBudget as error:
-            raise _NoMore(field.invalid(path or NO_PATH, rules.type, str(error))) from None
+            raise _StopValidation(field.invalid(path or NO_PATH, rules.type, str(error))) from None
         except cel.CelError as error:
-            yield _failure(rules, rule, path, str(error))
+            yield _evaluation_error(rules, rule, path, str(error))
             continue
-        if holds is not True:
-            yield _error(rules, rule, path, _message(rules, rule, path, bindings, budget))
+        if result is not True:
+            yield _violation_error(rules, rule, path, _message(rules, rule, path, bindings, budget))
     if isinstance(value, dict):
         for key, item in value.items():
             inner = rules.properties.get(key, rules.values)
             if inner is not None:
-                before = old.get(key) if isinstance(old, dict) else None
-                at = f"{path}[{key}]" if key not in rules.properties else f"{path}.{key}" if path else key
-                yield from _errors(inner, item, before, at, budget)
+                old_item = old.get(key) if isinstance(old, dict) else None
+                if key in rules.properties:
+                    child_path = f"{path}.{key}" if path else key
+                else:
+                    child_path = f"{path}[{key}]"
+                yield from _errors(inner, item, old_item, child_path, budget)
     elif isinstance(value, list) and rules.values is not None:
         for index, item in enumerate(value):
-            yield from _errors(rules.values, item, _counterpart(rules, item, old), f"{path}[{index}]", budget)
+            yield from _errors(rules.values, item, _old_item(rules, item, old), f"{path}[{index}]", budget)
 
 
-def _failure(rules: Rules, rule: Rule, path: str, error: str) -> FieldError:
-    """The field error for a rule that failed to evaluate. Raises _NoMore if it exceeded a cost limit."""
-    shown = (rule.given.get("message") or rule.given["rule"]).strip()
+def _evaluation_error(rules: Rules, rule: Rule, path: str, error: str) -> FieldError:
+    """The field error for a rule that failed to evaluate. Raises ``_StopValidation`` if it exceeded a cost limit."""
+    shown = (rule.spec.get("message") or rule.spec["rule"]).strip()
     if error == CANCELLED:
         why = f"'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {shown}"
-        raise _NoMore(field.invalid(path or NO_PATH, rules.type, why))
+        raise _StopValidation(field.invalid(path or NO_PATH, rules.type, why))
     if error.startswith("no such overload"):
         why = f"'{error}': call arguments did not match a supported operator, function or macro signature for rule: {shown}"
     else:
@@ -134,7 +140,7 @@ def _root_view(obj: Any) -> Any:
     return {**obj, "metadata": {key: obj["metadata"][key] for key in ROOT_METADATA if key in obj["metadata"]}}
 
 
-def _counterpart(rules: Rules, item: Any, old: Any) -> Any:
+def _old_item(rules: Rules, item: Any, old: Any) -> Any:
     """The old item with the same list-map keys. Items of other list types cannot be correlated."""
     if not rules.list_keys or not isinstance(old, list) or not isinstance(item, dict):
         return None
@@ -143,7 +149,7 @@ def _counterpart(rules: Rules, item: Any, old: Any) -> Any:
 
 
 def _message(rules: Rules, rule: Rule, path: str, bindings: Object, budget: Budget) -> str:
-    """The message for a failed rule. Raises _NoMore if its ``messageExpression`` exceeds a cost limit."""
+    """The message for a failed rule. Raises ``_StopValidation`` if its ``messageExpression`` exceeds a cost limit."""
     text = problem = None
     if rule.message is not None:
         try:
@@ -155,24 +161,29 @@ def _message(rules: Rules, rule: Rule, path: str, bindings: Object, budget: Budg
                 shown = field.quote(rule.message.source)
                 problem = f"no further validation rules will be run due to call cost exceeds limit for messageExpression: {shown}"
     if problem is not None:
-        raise _NoMore(field.invalid(_place(rule, path), rules.type, problem))
-    if isinstance(text, str) and (text := text.strip()) and "\n" not in text and len(text.encode()) <= MESSAGE_BYTES_MAX:
-        return text
-    given: str = rule.given.get("message") or f"failed rule: {rule.given['rule']}"
-    return given.strip()
+        raise _StopValidation(field.invalid(_error_path(rule, path), rules.type, problem))
+    if isinstance(text, str):
+        text = text.strip()
+        if text and "\n" not in text and len(text.encode()) <= MESSAGE_BYTES_MAX:
+            return text
+    static_message: str = rule.spec.get("message") or f"failed rule: {rule.spec['rule']}"
+    return static_message.strip()
 
 
-def _place(rule: Rule, path: str) -> str:
-    return (path + rule.given.get("fieldPath", "") if path else rule.given.get("fieldPath", "").removeprefix(".")) or NO_PATH
+def _error_path(rule: Rule, path: str) -> str:
+    """Return the path to report for a violated rule: that of its schema node, extended by the rule's ``fieldPath``."""
+    field_path: str = rule.spec.get("fieldPath", "")
+    full_path = path + field_path if path else field_path.removeprefix(".")
+    return full_path or NO_PATH
 
 
-def _error(rules: Rules, rule: Rule, path: str, message: str) -> FieldError:
-    place = _place(rule, path)
-    reason = rule.given.get("reason")
+def _violation_error(rules: Rules, rule: Rule, path: str, message: str) -> FieldError:
+    error_path = _error_path(rule, path)
+    reason = rule.spec.get("reason")
     if reason == errors.FORBIDDEN:
-        return field.forbidden(place, message)
+        return field.forbidden(error_path, message)
     if reason == errors.REQUIRED:
-        return field.required(place, message)
+        return field.required(error_path, message)
     if reason == errors.DUPLICATE:
-        return field.duplicate(place, rules.type)
-    return field.invalid(place, rules.type, message)
+        return field.duplicate(error_path, rules.type)
+    return field.invalid(error_path, rules.type, message)

@@ -13,8 +13,9 @@ from kubesim.api.errors import FieldError
 from kubesim.api.go_regexp import BadPattern, compile_pattern
 from kubesim.types import Object
 
+# A schema node's level, worded as in upstream's messages.
 ROOT, ITEM, FIELD = "at the root", "for specified array items", "for specified object fields"
-SELF_FIELDS = ("apiVersion", "kind", "metadata")  # a CRD may not set defaults for these
+IMPLICIT_FIELDS = ("apiVersion", "kind", "metadata")  # a CRD may not set defaults for these
 TYPES = ("array", "boolean", "integer", "number", "object", "string")
 INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 UNSUPPORTED = ("id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref")
@@ -23,7 +24,7 @@ AT_ROOT_WITH_STATUS = (  # in upstream's order, by their Go names
     "Pattern", "MaxItems", "MinItems", "UniqueItems", "MultipleOf", "Required", "Items", "Properties", "ExternalDocs", "Example",
     "XPreserveUnknownFields", "XValidations",
 )  # fmt: skip
-_FORBIDDEN_INSIDE = (  # not allowed inside allOf, anyOf, oneOf and not
+_FORBIDDEN_IN_JUNCTORS = (  # not allowed inside allOf, anyOf, oneOf and not
     ("type", "must be empty to be structural"),
     ("additionalProperties", "must be undefined to be structural"),
     ("default", "must be undefined to be structural"),
@@ -41,135 +42,142 @@ _FORBIDDEN_INSIDE = (  # not allowed inside allOf, anyOf, oneOf and not
 )
 
 
-def schema_errors(given: Any, path: str, has_status: bool) -> list[FieldError]:
-    """Every error of a version's ``openAPIV3Schema``, in upstream's order."""
-    if not isinstance(given, dict):
+def schema_errors(schema: Any, path: str, has_status: bool) -> list[FieldError]:
+    """Return every error of a version's ``openAPIV3Schema``, in upstream's order. ``has_status``: it has a status subresource."""
+    if not isinstance(schema, dict):
         return [field.required(path)]
-    wrong = [*_root_errors(given, path)] if has_status else []
-    if given.get("nullable"):
-        wrong.append(field.forbidden(f"{path}.nullable", "nullable cannot be true at the root"))
-    is_readable = not _is_unsupported(given)
-    structural = [*_structural_errors(given, ROOT, path), *_completeness_errors(given, given, path)] if is_readable else []
+    root_errors = [*_root_errors(schema, path)] if has_status else []
+    if schema.get("nullable"):
+        root_errors.append(field.forbidden(f"{path}.nullable", "nullable cannot be true at the root"))
+    is_supported = not _is_unsupported(schema)
+    structural = [*_structural_errors(schema, ROOT, path), *_completeness_errors(schema, schema, path)] if is_supported else []
     structural.sort(key=lambda error: f"{error.field}: {error.message}")
-    if is_readable and not structural:
-        structural = [*_default_errors(given, path)]
-    each = [*_openapi_errors(given, path, is_root=True)]
-    rules = rule_checks.schema_rule_errors(given, path) if is_readable and not structural and not each else []
-    return [*wrong, *structural, *each, *rules]
+    if is_supported and not structural:
+        structural = [*_default_errors(schema, path)]
+    keyword_errors = [*_openapi_errors(schema, path, is_root=True)]
+    rules = rule_checks.schema_rule_errors(schema, path) if is_supported and not structural and not keyword_errors else []
+    return [*root_errors, *structural, *keyword_errors, *rules]
 
 
-def _root_errors(given: Object, path: str) -> Iterator[FieldError]:
+def _root_errors(schema: Object, path: str) -> Iterator[FieldError]:
     """With the status subresource, only some keywords are allowed at the root. Only the first violation is reported."""
-    for name, shown, _ in go_schema.FIELDS:
-        value = given.get(name)
+    for name, go_name, _ in go_schema.FIELDS:
+        value = schema.get(name)
         if value in (None, "", False) or (value == "object" and name == "type"):
             continue
         if name == "type":
             why = 'only "object" is allowed as the type at the root of the schema if the status subresource is enabled'
             yield field.invalid(f"{path}.type", value, why)
             return
-        if shown not in AT_ROOT_WITH_STATUS:
+        if go_name not in AT_ROOT_WITH_STATUS:
             names = " ".join(AT_ROOT_WITH_STATUS)
             why = f"only [{names}] fields are allowed at the root of the schema if the status subresource is enabled"
-            yield field.invalid(path, go_schema.shown(given), why)
+            yield field.invalid(path, go_schema.as_go_struct(schema), why)
             return
 
 
-# -- each schema by itself --
+# -- OpenAPI keywords of each schema node --
 
 
-def _is_unsupported(given: Object) -> bool:
+def _is_unsupported(schema: Object) -> bool:
     """Whether a schema uses, at any depth, a keyword that structural schemas forbid. Structural validation is then skipped."""
-    if any(given.get(name) for name in UNSUPPORTED) or isinstance(given.get("items"), list):
+    if any(schema.get(name) for name in UNSUPPORTED) or isinstance(schema.get("items"), list):
         return True
-    if given.get("x-kubernetes-preserve-unknown-fields") is False:
+    if schema.get("x-kubernetes-preserve-unknown-fields") is False:
         return True
-    return any(_is_unsupported(inner) for inner, _, _ in _inner(given, "")) or any(_is_unsupported(inner) for inner, _ in _parts(given, ""))
+    if any(_is_unsupported(inner) for inner, _, _ in _child_schemas(schema, "")):
+        return True
+    return any(_is_unsupported(inner) for inner, _ in _junctor_schemas(schema, ""))
 
 
-def _parts(given: Object, path: str) -> Iterator[tuple[Object, str]]:
+def _junctor_schemas(schema: Object, path: str) -> Iterator[tuple[Object, str]]:
     """The subschemas of allOf, anyOf, oneOf and not, as (schema, path)."""
-    if isinstance(given.get("not"), dict):
-        yield given["not"], f"{path}.not"
+    if isinstance(schema.get("not"), dict):
+        yield schema["not"], f"{path}.not"
     for name in ("allOf", "oneOf", "anyOf"):
-        for index, inner in enumerate(given.get(name) or ()):
+        for index, inner in enumerate(schema.get(name) or ()):
             yield inner, f"{path}.{name}[{index}]"
 
 
-def _openapi_errors(given: Object, path: str, no_default: str = "", is_root: bool = False) -> Iterator[FieldError]:
+def _openapi_errors(schema: Object, path: str, no_default: str = "", is_root: bool = False) -> Iterator[FieldError]:
     """Validate each schema node. ``no_default`` describes the location if defaults are forbidden there."""
-    yield from _field_errors(given, path, no_default)
-    for inner, place, _ in _inner(given, path):
-        name = place.removeprefix(f"{path}.properties[").removesuffix("]")
-        yield from _openapi_errors(inner, place, f"in top-level {name}" if is_root and name in SELF_FIELDS else no_default)
-    for inner, place in _parts(given, path):
-        yield from _openapi_errors(inner, place, no_default)
-    if given.get("x-kubernetes-preserve-unknown-fields") is False:
+    yield from _field_errors(schema, path, no_default)
+    for inner, child_path, _ in _child_schemas(schema, path):
+        name = child_path.removeprefix(f"{path}.properties[").removesuffix("]")
+        yield from _openapi_errors(inner, child_path, f"in top-level {name}" if is_root and name in IMPLICIT_FIELDS else no_default)
+    for inner, child_path in _junctor_schemas(schema, path):
+        yield from _openapi_errors(inner, child_path, no_default)
+    if schema.get("x-kubernetes-preserve-unknown-fields") is False:
         yield field.invalid(f"{path}.x-kubernetes-preserve-unknown-fields", False, "must be true or undefined")
-    yield from _map_errors(given, path)
-    yield from _list_errors(given, path)
-    yield from rule_checks.form_errors(given, path)
+    yield from _map_errors(schema, path)
+    yield from _list_errors(schema, path)
+    yield from rule_checks.rule_field_errors(schema, path)
 
 
-def _field_errors(given: Object, path: str, no_default: str) -> Iterator[FieldError]:
-    type_, more = given.get("type"), given.get("additionalProperties")
+def _field_errors(schema: Object, path: str, no_default: str) -> Iterator[FieldError]:
+    type_, additional = schema.get("type"), schema.get("additionalProperties")
     if type_ and type_ not in TYPES:
         yield field.not_supported(f"{path}.type", type_, TYPES)
-    if no_default and given.get("default") is not None:
+    if no_default and schema.get("default") is not None:
         yield field.forbidden(f"{path}.default", f"must not be set {no_default}")
     for name in UNSUPPORTED:
-        if given.get(name):
+        if schema.get(name):
             yield field.forbidden(f"{path}.{name}", f"{name} is not supported")
     if type_ == "null":
         yield field.forbidden(f"{path}.type", "type cannot be set to null, use nullable as an alternative")
-    if isinstance(given.get("items"), list):
+    if isinstance(schema.get("items"), list):
         yield field.forbidden(f"{path}.items", "items must be a schema object and not an array")
-    if given.get("uniqueItems") is True:
+    if schema.get("uniqueItems") is True:
         yield field.forbidden(f"{path}.uniqueItems", "uniqueItems cannot be set to true since the runtime complexity becomes quadratic")
-    if more is not None and given.get("properties") and more is not True:
+    if additional is not None and schema.get("properties") and additional is not True:
         yield field.forbidden(f"{path}.additionalProperties", "additionalProperties and properties are mutual exclusive")
 
 
-def _inner(given: Object, path: str) -> Iterator[tuple[Object, str, str]]:
-    """The schemas of map values, properties and items, as (schema, path, location)."""
-    if isinstance(given.get("additionalProperties"), dict):
-        yield given["additionalProperties"], f"{path}.additionalProperties", FIELD
-    for key, inner in sorted((given.get("properties") or {}).items()):
+def _child_schemas(schema: Object, path: str) -> Iterator[tuple[Object, str, str]]:
+    """Yield the schemas of map values, properties and items, as (schema, path, level)."""
+    if isinstance(schema.get("additionalProperties"), dict):
+        yield schema["additionalProperties"], f"{path}.additionalProperties", FIELD
+    for key, inner in sorted((schema.get("properties") or {}).items()):
         yield inner, f"{path}.properties[{key}]", FIELD
-    if isinstance(given.get("items"), dict):
-        yield given["items"], f"{path}.items", ITEM
+    if isinstance(schema.get("items"), dict):
+        yield schema["items"], f"{path}.items", ITEM
 
 
-def _list_errors(given: Object, path: str) -> Iterator[FieldError]:
-    kind, keys, type_ = given.get("x-kubernetes-list-type"), given.get("x-kubernetes-list-map-keys") or [], given.get("type", "")
-    items = given.get("items")
-    if kind is not None and type_ != "array":
+def _list_errors(schema: Object, path: str) -> Iterator[FieldError]:
+    list_type = schema.get("x-kubernetes-list-type")
+    keys = schema.get("x-kubernetes-list-map-keys") or []
+    type_ = schema.get("type", "")
+    items = schema.get("items")
+    if list_type is not None and type_ != "array":
         why = "must be array if x-kubernetes-list-type is specified"
         yield field.invalid(f"{path}.type", type_, why) if type_ else field.required(f"{path}.type", why)
-    elif kind == "set" and isinstance(items, dict):
-        own = {"array": "x-kubernetes-list-type", "object": "x-kubernetes-map-type"}.get(items.get("type", ""))
-        if own and items.get(own, "atomic" if own == "x-kubernetes-list-type" else None) != "atomic":
+    elif list_type == "set" and isinstance(items, dict):
+        extension = {"array": "x-kubernetes-list-type", "object": "x-kubernetes-map-type"}.get(items.get("type", ""))
+        default = "atomic" if extension == "x-kubernetes-list-type" else None  # lists are atomic by default, maps are not
+        if extension and items.get(extension, default) != "atomic":
             why = "must be atomic as item of a list with x-kubernetes-list-type=set"
-            yield field.invalid(f"{path}.items.{own}", items.get("x-kubernetes-list-type"), why)  # the list type in both cases, as upstream
-    if kind is not None and kind not in ("atomic", "set", "map"):
-        yield field.not_supported(f"{path}.x-kubernetes-list-type", kind, ("atomic", "set", "map"))
-    if keys and kind != "map":
+            # Upstream shows the list type as the invalid value even if the items are maps.
+            yield field.invalid(f"{path}.items.{extension}", items.get("x-kubernetes-list-type"), why)
+    if list_type is not None and list_type not in ("atomic", "set", "map"):
+        yield field.not_supported(f"{path}.x-kubernetes-list-type", list_type, ("atomic", "set", "map"))
+    if keys and list_type != "map":
         why = "must be map if x-kubernetes-list-map-keys is non-empty"
-        yield field.invalid(f"{path}.x-kubernetes-list-type", kind, why) if kind else field.required(f"{path}.x-kubernetes-list-type", why)
-    if kind == "map":
-        yield from _key_errors(given, keys, path)
-    if kind in ("set", "map") and isinstance(items, dict):
+        type_path = f"{path}.x-kubernetes-list-type"
+        yield field.invalid(type_path, list_type, why) if list_type else field.required(type_path, why)
+    if list_type == "map":
+        yield from _key_errors(schema, keys, path)
+    if list_type in ("set", "map") and isinstance(items, dict):
         if items.get("nullable"):
-            yield field.forbidden(f"{path}.items.nullable", f"cannot be nullable when x-kubernetes-list-type is {kind}")
-        yield from _key_field_errors(items, keys if kind == "map" else [], f"{path}.items")
+            yield field.forbidden(f"{path}.items.nullable", f"cannot be nullable when x-kubernetes-list-type is {list_type}")
+        yield from _key_field_errors(items, keys if list_type == "map" else [], f"{path}.items")
 
 
-def _key_errors(given: Object, keys: list[str], path: str) -> Iterator[FieldError]:
+def _key_errors(schema: Object, keys: list[str], path: str) -> Iterator[FieldError]:
     """Validate list-map keys: they must be distinct names of scalar fields."""
-    items = given.get("items")
-    place = f"{path}.x-kubernetes-list-map-keys"
+    items = schema.get("items")
+    keys_path = f"{path}.x-kubernetes-list-map-keys"
     if not keys:
-        yield field.required(place, "must not be empty if x-kubernetes-list-type is map")
+        yield field.required(keys_path, "must not be empty if x-kubernetes-list-type is map")
     if not isinstance(items, dict):
         yield field.required(f"{path}.items", "must have a schema if x-kubernetes-list-type is map")
         return
@@ -180,12 +188,12 @@ def _key_errors(given: Object, keys: list[str], path: str) -> Iterator[FieldErro
     for index, key in enumerate(keys):
         inner = (items.get("properties") or {}).get(key)
         if inner is None:
-            yield field.invalid(place, keys, "entries must all be names of item properties")
+            yield field.invalid(keys_path, keys, "entries must all be names of item properties")
         elif inner.get("type") in ("array", "object"):
             why = "must be a scalar type if parent array's x-kubernetes-list-type is map"
             yield field.invalid(f"{path}.items.properties[{key}].type", "object", why)  # upstream shows the type of the items
         if key in keys[:index]:
-            yield field.invalid(place, keys, "must not contain duplicate entries")
+            yield field.invalid(keys_path, keys, "must not contain duplicate entries")
 
 
 def _key_field_errors(items: Object, keys: list[str], path: str) -> Iterator[FieldError]:
@@ -202,42 +210,43 @@ def _key_field_errors(items: Object, keys: list[str], path: str) -> Iterator[Fie
             yield field.forbidden(f"{path}.properties[{key}].nullable", why)
 
 
-def _map_errors(given: Object, path: str) -> Iterator[FieldError]:
-    kind, type_ = given.get("x-kubernetes-map-type"), given.get("type", "")
-    if kind is None:
+def _map_errors(schema: Object, path: str) -> Iterator[FieldError]:
+    map_type, type_ = schema.get("x-kubernetes-map-type"), schema.get("type", "")
+    if map_type is None:
         return
     if type_ != "object":
         why = "must be object if x-kubernetes-map-type is specified"
         yield field.invalid(f"{path}.type", type_, why) if type_ else field.required(f"{path}.type", why)
-    if kind not in ("atomic", "granular"):
-        yield field.not_supported(f"{path}.x-kubernetes-map-type", kind, ("atomic", "granular"))
+    if map_type not in ("atomic", "granular"):
+        yield field.not_supported(f"{path}.x-kubernetes-map-type", map_type, ("atomic", "granular"))
 
 
-# -- structure --
+# -- structural schema rules --
 
 
-def _structural_errors(given: Object, level: str, path: str) -> Iterator[FieldError]:
-    type_, properties = given.get("type", ""), given.get("properties") or {}
-    is_embedded, is_open = given.get("x-kubernetes-embedded-resource") is True, given.get("x-kubernetes-preserve-unknown-fields") is True
-    is_either = given.get("x-kubernetes-int-or-string") is True
-    if type_ == "array" and not isinstance(given.get("items"), dict):
+def _structural_errors(schema: Object, level: str, path: str) -> Iterator[FieldError]:
+    type_, properties = schema.get("type", ""), schema.get("properties") or {}
+    is_embedded = schema.get("x-kubernetes-embedded-resource") is True
+    preserves_unknown = schema.get("x-kubernetes-preserve-unknown-fields") is True
+    is_int_or_string = schema.get("x-kubernetes-int-or-string") is True
+    if type_ == "array" and not isinstance(schema.get("items"), dict):
         yield field.required(f"{path}.items", "must be specified")
-    for inner, place, where in _inner(given, path):
-        yield from _structural_errors(inner, where, place)
-    if given.get("additionalProperties") is not None and level == ROOT:
+    for inner, child_path, child_level in _child_schemas(schema, path):
+        yield from _structural_errors(inner, child_level, child_path)
+    if schema.get("additionalProperties") is not None and level == ROOT:
         yield field.forbidden(f"{path}.additionalProperties", "must not be used at the root")
-    if is_either and is_open:
+    if is_int_or_string and preserves_unknown:
         why = "must be false if x-kubernetes-int-or-string is true"
         yield field.invalid(f"{path}.x-kubernetes-preserve-unknown-fields", True, why)
-    if is_either and is_embedded:
+    if is_int_or_string and is_embedded:
         yield field.invalid(f"{path}.x-kubernetes-embedded-resource", True, "must be false if x-kubernetes-int-or-string is true")
-    yield from _junctor_errors(given, path, _is_either_pattern(given))
+    yield from _junctor_errors(schema, path, _has_int_or_string_any_of(schema))
     if is_embedded and type_ != "object":
         why = "must be object if x-kubernetes-embedded-resource is true"
         yield field.invalid(f"{path}.type", type_, why) if type_ else field.required(f"{path}.type", why)
-    elif not type_ and not is_either and not is_open:
+    elif not type_ and not is_int_or_string and not preserves_unknown:
         yield field.required(f"{path}.type", f"must not be empty {level}")
-    if is_embedded and given.get("additionalProperties") is not None:
+    if is_embedded and schema.get("additionalProperties") is not None:
         yield field.forbidden(f"{path}.additionalProperties", "must not be used if x-kubernetes-embedded-resource is set")
     if level == ROOT and type_ and type_ != "object":
         yield field.invalid(f"{path}.type", type_, "must be object at the root")
@@ -245,7 +254,7 @@ def _structural_errors(given: Object, level: str, path: str) -> Iterator[FieldEr
         yield from _type_field_errors(properties, path)
     if "metadata" in properties:
         yield from _metadata_errors(properties["metadata"], level, level == ROOT or is_embedded, f"{path}.properties[metadata]")
-    if is_embedded and not is_open and not properties:
+    if is_embedded and not preserves_unknown and not properties:
         why = "must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields"
         yield field.required(f"{path}.properties", why)
 
@@ -256,47 +265,49 @@ def _type_field_errors(properties: Object, path: str) -> Iterator[FieldError]:
             yield field.invalid(f"{path}.properties[{name}].type", properties[name].get("type", ""), "must be string")
 
 
-def _metadata_errors(given: Object, level: str, checked: bool, path: str) -> Iterator[FieldError]:
-    if checked and given.get("type") != "object":
-        yield field.invalid(f"{path}.type", given.get("type", ""), "must be object")
+def _metadata_errors(schema: Object, level: str, must_be_object: bool, path: str) -> Iterator[FieldError]:
+    if must_be_object and schema.get("type") != "object":
+        yield field.invalid(f"{path}.type", schema.get("type", ""), "must be object")
     if level == ROOT:
-        rest = {key: value for key, value in given.items() if key not in ("type", "default", "properties")}
-        if rest or set(given.get("properties") or ()) - {"name", "generateName"}:
+        rest = {key: value for key, value in schema.items() if key not in ("type", "default", "properties")}
+        if rest or set(schema.get("properties") or ()) - {"name", "generateName"}:
             why = "must not specify anything other than name and generateName, but metadata is implicitly specified"
             yield field.forbidden(path, why)
 
 
-def _is_either_pattern(given: Object) -> bool:
-    """The two ways in which ``x-kubernetes-int-or-string`` may be written out."""
-    all_of = given.get("allOf") or ()
-    return given.get("anyOf") == INT_OR_STRING or bool(all_of and all_of[0].get("anyOf") == INT_OR_STRING)
+def _has_int_or_string_any_of(schema: Object) -> bool:
+    """Whether a schema has ``anyOf: [integer, string]``, directly or in its first ``allOf``, as int-or-string allows."""
+    all_of = schema.get("allOf") or ()
+    return schema.get("anyOf") == INT_OR_STRING or bool(all_of and all_of[0].get("anyOf") == INT_OR_STRING)
 
 
-def _junctor_errors(given: Object, path: str, skips_any_of: bool) -> Iterator[FieldError]:
+def _junctor_errors(schema: Object, path: str, skips_any_of: bool) -> Iterator[FieldError]:
+    """Validate a schema's ``pattern`` and its logical junctors (anyOf, allOf, oneOf, not). ``skips_any_of`` exempts int-or-string."""
     for name in ("anyOf", "allOf", "oneOf"):
-        for index, inner in enumerate(given.get(name) or ()):
-            if name == "anyOf" and given["anyOf"] == INT_OR_STRING and skips_any_of:
+        for index, inner in enumerate(schema.get(name) or ()):
+            if name == "anyOf" and schema["anyOf"] == INT_OR_STRING and skips_any_of:
                 continue
             yield from _nested_errors(inner, f"{path}.{name}[{index}]", skips_any_of and name == "allOf" and index == 0)
-    if isinstance(given.get("not"), dict):
-        yield from _nested_errors(given["not"], f"{path}.not", False)
-    if given.get("pattern"):
+    if isinstance(schema.get("not"), dict):
+        yield from _nested_errors(schema["not"], f"{path}.not", False)
+    if schema.get("pattern"):
         try:
-            compile_pattern(given["pattern"])
+            compile_pattern(schema["pattern"])
         except BadPattern as error:
-            yield field.invalid(f"{path}.pattern", given["pattern"], f"must be a valid regular expression, but isn't: {error}")
+            yield field.invalid(f"{path}.pattern", schema["pattern"], f"must be a valid regular expression, but isn't: {error}")
 
 
-def _nested_errors(given: Object, path: str, skips_any_of: bool) -> Iterator[FieldError]:
-    yield from _junctor_errors(given, path, skips_any_of)
-    if isinstance(given.get("items"), dict):
-        yield from _nested_errors(given["items"], f"{path}.items", False)
-    for key, inner in sorted((given.get("properties") or {}).items()):
+def _nested_errors(schema: Object, path: str, skips_any_of: bool) -> Iterator[FieldError]:
+    """Validate a schema inside a logical junctor, where only value validations are allowed."""
+    yield from _junctor_errors(schema, path, skips_any_of)
+    if isinstance(schema.get("items"), dict):
+        yield from _nested_errors(schema["items"], f"{path}.items", False)
+    for key, inner in sorted((schema.get("properties") or {}).items()):
         yield from _nested_errors(inner, f"{path}.properties[{key}]", False)
-    for name, why in _FORBIDDEN_INSIDE:
-        if given.get(name) not in (None, False, "", []):
+    for name, why in _FORBIDDEN_IN_JUNCTORS:
+        if schema.get(name) not in (None, False, "", []):
             yield field.forbidden(f"{path}.{name}", why)
-    if "metadata" in (given.get("properties") or {}):
+    if "metadata" in (schema.get("properties") or {}):
         yield field.forbidden(f"{path}.properties[metadata]", "must not be specified in a nested context")
 
 
@@ -308,11 +319,12 @@ def _completeness_errors(part: Object, outer: Object, path: str) -> Iterator[Fie
     if isinstance(part.get("not"), dict):
         yield from _specified_errors(part["not"], outer, f"{path}.not", path)
     if part is outer:
-        for inner, place, _ in _inner(part, path):
-            yield from _completeness_errors(inner, inner, place)
+        for inner, child_path, _ in _child_schemas(part, path):
+            yield from _completeness_errors(inner, inner, child_path)
 
 
 def _specified_errors(inner: Object, outer: Object, path: str, outer_path: str) -> Iterator[FieldError]:
+    """Report the items and properties that the junctor's schema ``inner`` mentions but the schema ``outer`` does not declare."""
     items = inner.get("items")
     if isinstance(items, dict):
         if not isinstance(outer.get("items"), dict):
@@ -320,42 +332,42 @@ def _specified_errors(inner: Object, outer: Object, path: str, outer_path: str) 
         else:
             yield from _specified_errors(items, outer["items"], f"{path}.items", f"{outer_path}.items")
     for key, each in sorted((inner.get("properties") or {}).items()):
-        known = (outer.get("properties") or {}).get(key)
-        if known is None:
+        outer_property = (outer.get("properties") or {}).get(key)
+        if outer_property is None:
             yield field.required(f"{outer_path}.properties[{key}]", f"because it is defined in {path}.properties[{key}]")
         else:
-            yield from _specified_errors(each, known, f"{path}.properties[{key}]", f"{outer_path}.properties[{key}]")
+            yield from _specified_errors(each, outer_property, f"{path}.properties[{key}]", f"{outer_path}.properties[{key}]")
     yield from _completeness_errors(inner, outer, path) if inner is not outer else ()
 
 
 # -- defaults --
 
 
-def _default_errors(given: Object, path: str) -> Iterator[FieldError]:
-    if given.get("default") is not None:
-        value = given["default"]
-        if _has_unknown(value, given):
+def _default_errors(schema: Object, path: str) -> Iterator[FieldError]:
+    if schema.get("default") is not None:
+        value = schema["default"]
+        if _has_unknown_field(value, schema):
             yield field.invalid(f"{path}.default", value, "must not have unknown fields")
-        for error in values.validate(value, given):
+        for error in values.validate(value, schema):
             inner = f".{error.field}" if error.field and not error.field.startswith("[") else error.field
             yield FieldError(f"{path}.default{inner}", error.reason, error.message)
-    for inner_schema, place, _ in _inner(given, path):
-        yield from _default_errors(inner_schema, place)
+    for inner_schema, child_path, _ in _child_schemas(schema, path):
+        yield from _default_errors(inner_schema, child_path)
 
 
-def _has_unknown(value: Any, given: Object) -> bool:
+def _has_unknown_field(value: Any, schema: Object) -> bool:
     """Whether pruning would remove a field."""
     if isinstance(value, list):
-        return isinstance(given.get("items"), dict) and any(_has_unknown(item, given["items"]) for item in value)
+        return isinstance(schema.get("items"), dict) and any(_has_unknown_field(item, schema["items"]) for item in value)
     if not isinstance(value, dict):
         return False
-    properties, more = given.get("properties") or {}, given.get("additionalProperties")
-    is_open = given.get("x-kubernetes-preserve-unknown-fields") is True
+    properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
+    preserves_unknown = schema.get("x-kubernetes-preserve-unknown-fields") is True
     for key, item in value.items():
-        inner = properties.get(key, more if isinstance(more, dict) else None)
+        inner = properties.get(key, additional if isinstance(additional, dict) else None)
         if inner is not None:
-            if _has_unknown(item, inner):
+            if _has_unknown_field(item, inner):
                 return True
-        elif not is_open and not more:
+        elif not preserves_unknown and not additional:
             return True
     return False

@@ -1,4 +1,4 @@
-"""Validate a value against a structural schema, with the errors that upstream's validator makes.
+"""Validate a custom resource, or a value in one, against its CRD's structural schema, with upstream's error messages.
 
 Upstream: kube-openapi/pkg/validation (validate, errors), apiextensions-apiserver/pkg/apiserver/validation/validation.go (which turns them
 into field errors) and pkg/apiserver/schema/listtype.
@@ -19,8 +19,8 @@ from kubesim.api.go_regexp import BadPattern, compile_pattern
 from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
-NO_PATH = "<nil>"
-MISSING: Any = object()
+NO_PATH = "<nil>"  # how upstream prints an empty field path
+MISSING: Any = object()  # stands for "there is no old value", since None is JSON's null
 ERRORS_MAX = 100
 _DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _UUID = re.compile(r"(?i)[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}")
@@ -42,29 +42,29 @@ def type_of(value: Any) -> str:
     return "string" if isinstance(value, str) else "array" if isinstance(value, list) else "object"
 
 
-def validate(value: Any, given: Object, path: str = "", old: Any = MISSING) -> list[FieldError]:
+def validate(value: Any, schema: Object, path: str = "", old: Any = MISSING) -> list[FieldError]:
     """Validate ``value`` at ``path``, up to ERRORS_MAX errors. Parts unchanged from ``old`` are not revalidated (ratcheting).
 
-    O(value · schema at each place).
+    O(size of the value · keywords per schema node).
     """
     found: list[FieldError] = []
-    for error in _errors(value, given, path, old):
+    for error in _errors(value, schema, path, old):
         found.append(error)
         if len(found) == ERRORS_MAX:
             break
     return found
 
 
-def _types(given: Object) -> tuple[str, ...]:
-    if given.get("x-kubernetes-int-or-string"):
+def _allowed_types(schema: Object) -> tuple[str, ...]:
+    if schema.get("x-kubernetes-int-or-string"):
         return ("integer", "string")
-    return (given["type"],) if given.get("type") else ()
+    return (schema["type"],) if schema.get("type") else ()
 
 
-def _errors(value: Any, given: Object, path: str, old: Any = MISSING) -> Iterator[FieldError]:
-    if (value is None and given.get("nullable")) or (old is not MISSING and value == old):
+def _errors(value: Any, schema: Object, path: str, old: Any = MISSING) -> Iterator[FieldError]:
+    if (value is None and schema.get("nullable")) or (old is not MISSING and value == old):
         return
-    types, kind = _types(given), type_of(value)
+    types, kind = _allowed_types(schema), type_of(value)
     if types and kind not in types and not (kind == "integer" and "number" in types):
         yield type_error(path, kind, types)
         if types == ("integer",) and kind == "number":
@@ -72,17 +72,17 @@ def _errors(value: Any, given: Object, path: str, old: Any = MISSING) -> Iterato
             yield FieldError(NO_PATH, errors.INVALID, f'Invalid value: "": {why}')
         return
     if kind == "string":
-        yield from _string_errors(value, given, path)
+        yield from _string_errors(value, schema, path)
     elif kind in ("integer", "number"):
-        yield from _number_errors(value, given, path)
+        yield from _number_errors(value, schema, path)
     elif kind == "array":
-        yield from _array_errors(value, given, path, old)
+        yield from _array_errors(value, schema, path, old)
     elif kind == "object":
-        yield from _object_errors(value, given, path, old)
-    if given.get("enum") and value not in given["enum"]:
-        names = [each if isinstance(each, str) else orjson.dumps(each).decode() for each in given["enum"]]
+        yield from _object_errors(value, schema, path, old)
+    if schema.get("enum") and value not in schema["enum"]:
+        names = [each if isinstance(each, str) else orjson.dumps(each).decode() for each in schema["enum"]]
         yield field.not_supported(path, value, names)
-    yield from _combined_errors(value, given, path)
+    yield from _combined_errors(value, schema, path)
 
 
 def type_error(path: str, kind: str, types: Sequence[str]) -> FieldError:
@@ -91,111 +91,115 @@ def type_error(path: str, kind: str, types: Sequence[str]) -> FieldError:
     return FieldError(path, "FieldValueTypeInvalid", message)
 
 
-def _string_errors(value: str, given: Object, path: str) -> Iterator[FieldError]:
-    longest, shortest, pattern = given.get("maxLength"), given.get("minLength"), given.get("pattern")
-    if longest is not None and len(value) > longest:
-        yield field.too_long(path, longest)
-    if shortest is not None and len(value) < shortest:
-        yield field.invalid(path, value, f"{path} in body should be at least {shortest} chars long")
+def _string_errors(value: str, schema: Object, path: str) -> Iterator[FieldError]:
+    max_length, min_length, pattern = schema.get("maxLength"), schema.get("minLength"), schema.get("pattern")
+    if max_length is not None and len(value) > max_length:
+        yield field.too_long(path, max_length)
+    if min_length is not None and len(value) < min_length:
+        yield field.invalid(path, value, f"{path} in body should be at least {min_length} chars long")
     try:
         if pattern and not compile_pattern(pattern).search(value):
             yield field.invalid(path, value, f"{path} in body should match '{pattern}'")
     except BadPattern as error:  # a restored definition was not validated by this version
         yield field.invalid(path, value, f"{path} in body should match '{pattern}, but pattern is invalid: {error}'")
-    form = given.get("format", "")
-    if form in FORMATS and not _has_form(value, form):
-        yield field.invalid(path, value, f'{path} in body must be of type {form}: "{value}"')
+    format_name = schema.get("format", "")
+    if format_name in FORMATS and not _matches_format(value, format_name):
+        yield field.invalid(path, value, f'{path} in body must be of type {format_name}: "{value}"')
 
 
-def _number_errors(value: Any, given: Object, path: str) -> Iterator[FieldError]:
-    most, least, step = given.get("maximum"), given.get("minimum"), given.get("multipleOf")
-    limit = _INTEGER_RANGES.get(given.get("format", ""))
-    if limit is not None and given.get("type") == "integer" and not -limit <= value < limit:
-        what = f"Checked value must be of type integer with format {given['format']} in {path}"
+def _number_errors(value: Any, schema: Object, path: str) -> Iterator[FieldError]:
+    maximum, minimum, multiple_of = schema.get("maximum"), schema.get("minimum"), schema.get("multipleOf")
+    limit = _INTEGER_RANGES.get(schema.get("format", ""))
+    if limit is not None and schema.get("type") == "integer" and not -limit <= value < limit:
+        what = f"Checked value must be of type integer with format {schema['format']} in {path}"
         yield field.invalid(path, value, what)
-    if step and not math.isclose(value / step, round(value / step), rel_tol=1e-9, abs_tol=1e-9):
-        yield field.invalid(path, value, f"{path} in body should be a multiple of {_number(step)}")
-    if most is not None and (value >= most if given.get("exclusiveMaximum") else value > most):
-        than = "less than" if given.get("exclusiveMaximum") else "less than or equal to"
-        yield field.invalid(path, value, f"{path} in body should be {than} {_number(most)}")
-    if least is not None and (value <= least if given.get("exclusiveMinimum") else value < least):
-        than = "greater than" if given.get("exclusiveMinimum") else "greater than or equal to"
-        yield field.invalid(path, value, f"{path} in body should be {than} {_number(least)}")
+    if multiple_of and not math.isclose(value / multiple_of, round(value / multiple_of), rel_tol=1e-9, abs_tol=1e-9):
+        yield field.invalid(path, value, f"{path} in body should be a multiple of {_format_number(multiple_of)}")
+    if maximum is not None and (value >= maximum if schema.get("exclusiveMaximum") else value > maximum):
+        than = "less than" if schema.get("exclusiveMaximum") else "less than or equal to"
+        yield field.invalid(path, value, f"{path} in body should be {than} {_format_number(maximum)}")
+    if minimum is not None and (value <= minimum if schema.get("exclusiveMinimum") else value < minimum):
+        than = "greater than" if schema.get("exclusiveMinimum") else "greater than or equal to"
+        yield field.invalid(path, value, f"{path} in body should be {than} {_format_number(minimum)}")
 
 
-def _number(value: Any) -> str:
+def _format_number(value: Any) -> str:
     return str(int(value)) if float(value).is_integer() else str(value)
 
 
-def _array_errors(value: list[Any], given: Object, path: str, old: Any) -> Iterator[FieldError]:
-    most, fewest, items = given.get("maxItems"), given.get("minItems"), given.get("items")
+def _array_errors(value: list[Any], schema: Object, path: str, old: Any) -> Iterator[FieldError]:
+    max_items, min_items, items = schema.get("maxItems"), schema.get("minItems"), schema.get("items")
     if isinstance(items, dict):
         for index, item in enumerate(value):
-            yield from _errors(item, items, f"{path}[{index}]", _former(item, given, old))
-    if fewest is not None and len(value) < fewest:
-        yield field.invalid(path, len(value), f"{path} in body should have at least {fewest} items")
-    if most is not None and len(value) > most:
-        yield field.too_many(path, len(value), most)
-    if given.get("uniqueItems") and len({orjson.dumps(item, option=orjson.OPT_SORT_KEYS) for item in value}) < len(value):
+            yield from _errors(item, items, f"{path}[{index}]", _old_item(item, schema, old))
+    if min_items is not None and len(value) < min_items:
+        yield field.invalid(path, len(value), f"{path} in body should have at least {min_items} items")
+    if max_items is not None and len(value) > max_items:
+        yield field.too_many(path, len(value), max_items)
+    if schema.get("uniqueItems") and len({orjson.dumps(item, option=orjson.OPT_SORT_KEYS) for item in value}) < len(value):
         yield field.invalid(path, value, f"{path} in body shouldn't contain duplicates")
 
 
-def _former(item: Any, given: Object, old: Any) -> Any:
+def _old_item(item: Any, schema: Object, old: Any) -> Any:
     """The old version of a list item. Only items of list-maps can be correlated, by their keys."""
-    keys = given.get("x-kubernetes-list-map-keys") or ()
-    if given.get("x-kubernetes-list-type") != "map" or not isinstance(old, list) or not isinstance(item, dict):
+    keys = schema.get("x-kubernetes-list-map-keys") or ()
+    if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list) or not isinstance(item, dict):
         return MISSING
     identity = [item.get(key) for key in keys]
     return next((each for each in old if isinstance(each, dict) and [each.get(key) for key in keys] == identity), MISSING)
 
 
-def _object_errors(value: Object, given: Object, path: str, old: Any) -> Iterator[FieldError]:
-    most, fewest = given.get("maxProperties"), given.get("minProperties")
-    if most is not None and len(value) > most:
-        yield field.invalid(path, len(value), f"{path} in body should have at most {most} properties")
-    if fewest is not None and len(value) < fewest:
-        yield field.invalid(path, len(value), f"{path} in body should have at least {fewest} properties")
-    properties, more = given.get("properties") or {}, given.get("additionalProperties")
-    for key in given.get("required") or ():
+def _object_errors(value: Object, schema: Object, path: str, old: Any) -> Iterator[FieldError]:
+    max_properties, min_properties = schema.get("maxProperties"), schema.get("minProperties")
+    if max_properties is not None and len(value) > max_properties:
+        yield field.invalid(path, len(value), f"{path} in body should have at most {max_properties} properties")
+    if min_properties is not None and len(value) < min_properties:
+        yield field.invalid(path, len(value), f"{path} in body should have at least {min_properties} properties")
+    properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
+    for key in schema.get("required") or ():
         if key not in value:
-            yield field.required(_child(path, key))
+            yield field.required(_child_path(path, key))
     for key, item in value.items():
-        inner = properties.get(key, more if isinstance(more, dict) else None)
+        inner = properties.get(key, additional if isinstance(additional, dict) else None)
         if inner is not None:
-            yield from _errors(item, inner, _child(path, key), old.get(key, MISSING) if isinstance(old, dict) else MISSING)
+            yield from _errors(item, inner, _child_path(path, key), old.get(key, MISSING) if isinstance(old, dict) else MISSING)
 
 
-def _child(path: str, key: str) -> str:
+def _child_path(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key
 
 
-def _combined_errors(value: Any, given: Object, path: str) -> Iterator[FieldError]:
+def _combined_errors(value: Any, schema: Object, path: str) -> Iterator[FieldError]:
     """Validate ``allOf``, ``anyOf``, ``oneOf`` and ``not``. Subschema errors are included where upstream includes them."""
-    shown = f'"{path}"'
-    any_of, one_of, all_of, no = given.get("anyOf"), given.get("oneOf"), given.get("allOf") or (), given.get("not")
-    if any_of and not given.get("x-kubernetes-int-or-string"):
-        tries = [validate(value, each, path) for each in any_of]
-        if all(tries):
-            yield field.invalid(path, "", f"{shown} must validate at least one schema (anyOf)")
-            yield from min(tries, key=len)
+    quoted_path = f'"{path}"'
+    any_of, one_of = schema.get("anyOf"), schema.get("oneOf")
+    all_of = schema.get("allOf") or ()
+    negated = schema.get("not")
+    if any_of and not schema.get("x-kubernetes-int-or-string"):
+        branch_errors = [validate(value, each, path) for each in any_of]
+        if all(branch_errors):
+            yield field.invalid(path, "", f"{quoted_path} must validate at least one schema (anyOf)")
+            yield from min(branch_errors, key=len)
     if one_of:
-        tries = [validate(value, each, path) for each in one_of]
-        fitting = sum(not each for each in tries)
-        if fitting != 1:
-            found = "Found none valid" if not fitting else f"Found {fitting} valid alternatives"
-            yield field.invalid(path, "", f"{shown} must validate one and only one schema (oneOf). {found}")
-            if not fitting:
-                yield from min(tries, key=len)
+        branch_errors = [validate(value, each, path) for each in one_of]
+        valid_count = sum(not each for each in branch_errors)
+        if valid_count != 1:
+            found = "Found none valid" if not valid_count else f"Found {valid_count} valid alternatives"
+            yield field.invalid(path, "", f"{quoted_path} must validate one and only one schema (oneOf). {found}")
+            if not valid_count:
+                yield from min(branch_errors, key=len)
     if all_of:
-        wrong = [error for each in all_of for error in validate(value, each, path)]
-        if wrong:
-            yield field.invalid(path, "", f"{shown} must validate all the schemas (allOf)")
-            yield from wrong
-    if no and not validate(value, no, path):
-        yield field.invalid(path, "", f"{shown} must not validate the schema (not)")
+        all_errors = [error for each in all_of for error in validate(value, each, path)]
+        if all_errors:
+            yield field.invalid(path, "", f"{quoted_path} must validate all the schemas (allOf)")
+            yield from all_errors
+    if negated and not validate(value, negated, path):
+        yield field.invalid(path, "", f"{quoted_path} must not validate the schema (not)")
 
 
-def _is(function: Callable[[str], object]) -> Callable[[str], object]:
+def _parses_with(function: Callable[[str], object]) -> Callable[[str], object]:
+    """Turn a parser that raises ValueError into a predicate."""
+
     def check(text: str) -> bool:
         try:
             function(text)
@@ -207,44 +211,44 @@ def _is(function: Callable[[str], object]) -> Callable[[str], object]:
 
 
 def _is_date(text: str) -> bool:
-    return bool(_DATE.fullmatch(text)) and bool(_is(parse_time)(f"{text}T00:00:00Z"))
+    return bool(_DATE.fullmatch(text)) and bool(_parses_with(parse_time)(f"{text}T00:00:00Z"))
 
 
 # The formats that v1.36 supports. Others are ignored.
 FORMATS: Mapping[str, Callable[[str], object]] = {
-    "byte": _is(lambda text: base64.b64decode(text, validate=True)),
+    "byte": _parses_with(lambda text: base64.b64decode(text, validate=True)),
     "date": _is_date,
-    "date-time": _is(parse_time),
-    "duration": _is(parse_duration),
+    "date-time": _parses_with(parse_time),
+    "duration": _parses_with(parse_duration),
     "email": _EMAIL.fullmatch,
     "hostname": _HOSTNAME.fullmatch,
-    "ipv4": _is(ipaddress.IPv4Address),
-    "ipv6": _is(ipaddress.IPv6Address),
-    "cidr": _is(ipaddress.ip_network),
+    "ipv4": _parses_with(ipaddress.IPv4Address),
+    "ipv6": _parses_with(ipaddress.IPv6Address),
+    "cidr": _parses_with(ipaddress.ip_network),
     "uuid": _UUID.fullmatch,
 }
 
 
-def _has_form(value: str, form: str) -> bool:
-    return bool(FORMATS[form](value))
+def _matches_format(value: str, format_name: str) -> bool:
+    return bool(FORMATS[format_name](value))
 
 
-def list_errors(value: Any, given: Object, path: str = "") -> Iterator[FieldError]:
-    """Duplicates in lists that are sets or maps by key."""
+def list_errors(value: Any, schema: Object, path: str = "") -> Iterator[FieldError]:
+    """Yield an error for each duplicate in the lists whose ``x-kubernetes-list-type`` is ``set`` or ``map``, at any depth."""
     if isinstance(value, dict):
-        properties, more = given.get("properties") or {}, given.get("additionalProperties")
+        properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
         for key, item in value.items():
-            inner = properties.get(key, more if isinstance(more, dict) else None)
+            inner = properties.get(key, additional if isinstance(additional, dict) else None)
             if inner is not None:
-                yield from list_errors(item, inner, _child(path, key))
-    elif isinstance(value, list) and isinstance(given.get("items"), dict):
-        kind, keys = given.get("x-kubernetes-list-type"), given.get("x-kubernetes-list-map-keys") or ()
+                yield from list_errors(item, inner, _child_path(path, key))
+    elif isinstance(value, list) and isinstance(schema.get("items"), dict):
+        list_type, keys = schema.get("x-kubernetes-list-type"), schema.get("x-kubernetes-list-map-keys") or ()
         seen: set[bytes] = set()
         for index, item in enumerate(value):
-            if kind == "set" or (kind == "map" and isinstance(item, dict)):
-                identity = {key: item[key] for key in keys if key in item} if kind == "map" else item
+            if list_type == "set" or (list_type == "map" and isinstance(item, dict)):
+                identity = {key: item[key] for key in keys if key in item} if list_type == "map" else item
                 text = orjson.dumps(identity, option=orjson.OPT_SORT_KEYS)
                 if text in seen:
                     yield field.duplicate(f"{path}[{index}]", identity)
                 seen.add(text)
-            yield from list_errors(item, given["items"], f"{path}[{index}]")
+            yield from list_errors(item, schema["items"], f"{path}[{index}]")

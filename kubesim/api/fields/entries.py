@@ -1,7 +1,7 @@
 """Encode and decode ``metadata.managedFields``, and build upstream's conflict errors.
 
 A manager is identified by its name, operation and subresource, and for Update also by its apiVersion. The identifier is the JSON string
-that upstream sorts by.
+that upstream sorts by. A ``Claim`` is the set of field paths that one manager owns.
 
 Upstream: apimachinery/pkg/util/managedfields/internal/{managedfields,conflict,capmanagers}.go.
 """
@@ -21,12 +21,12 @@ from kubesim.types import Object
 
 APPLY, UPDATE = "Apply", "Update"
 UPDATERS_MAX = 10
-ANCIENT = "ancient-changes"
+ANCIENT = "ancient-changes"  # upstream's name for the manager into which the oldest updaters are merged
 paths_of: IdentityMemo[Paths] = IdentityMemo(from_fields, SETS_MAX)
 
 
 class Managed(NamedTuple):
-    """Each manager's field set and the time of its last change (RFC 3339, if recorded)."""
+    """Decoded ``managedFields``: each manager's field set and the time of its last change (RFC 3339, if recorded), by identifier."""
 
     claims: Claims
     times: dict[str, str]
@@ -44,7 +44,7 @@ def identity(manager: str, operation: str, version: str, subresource: str = "") 
 
 
 def decode(entries: Any) -> Managed:
-    """The claims of ``managedFields``. Raises ValueError when an entry is broken."""
+    """Parse ``managedFields``, with the paths converted to the stored version. Raises ValueError if an entry is malformed."""
     managed = Managed({}, {})
     for entry in entries or ():
         if entry.get("operation") not in (APPLY, UPDATE):
@@ -65,18 +65,18 @@ def encode(managed: Managed) -> list[Object]:
     """The ``managedFields`` of an object: appliers first, then by time and name."""
     entries = []
     for name, claim in managed.claims.items():
-        known = orjson.loads(name)
-        entry: Object = {"manager": known.get("manager", ""), "operation": known["operation"], "apiVersion": claim.version}
+        identifier = orjson.loads(name)
+        entry: Object = {"manager": identifier.get("manager", ""), "operation": identifier["operation"], "apiVersion": claim.version}
         if name in managed.times:
             entry["time"] = managed.times[name]
         entry |= {"fieldsType": "FieldsV1", "fieldsV1": to_fields(as_served(claim.paths, claim.version))}
-        if known.get("subresource"):
-            entry["subresource"] = known["subresource"]
+        if identifier.get("subresource"):
+            entry["subresource"] = identifier["subresource"]
         entries.append(entry)
-    return sorted(entries, key=_order)
+    return sorted(entries, key=_sort_key)
 
 
-def _order(entry: Mapping[str, Any]) -> tuple[str, ...]:
+def _sort_key(entry: Mapping[str, Any]) -> tuple[str, ...]:
     return entry["operation"], entry.get("time", ""), entry["manager"], entry["apiVersion"], entry.get("subresource", "")
 
 
@@ -86,18 +86,18 @@ def capped(managed: Managed) -> Managed:
     if len(updaters) <= UPDATERS_MAX:
         return managed
     claims, times = dict(managed.claims), dict(managed.times)
-    first_of: dict[str, str] = {}
+    oldest_by_version: dict[str, str] = {}
     count = len(updaters)
     for name in sorted(updaters, key=lambda each: (times.get(each, ""), each)):
         if count <= UPDATERS_MAX:
             break
         claim = claims[name]
-        first = first_of.setdefault(claim.version, name)
-        if first == name:
+        oldest = oldest_by_version.setdefault(claim.version, name)
+        if oldest == name:
             continue
         bucket = identity(ANCIENT, UPDATE, claim.version)
         if bucket not in claims:
-            claims[bucket] = claims.pop(first)
+            claims[bucket] = claims.pop(oldest)
         claims[bucket] = claims[bucket]._replace(paths=claims[bucket].paths | claim.paths)
         del claims[name]
         count -= 1
@@ -107,26 +107,26 @@ def capped(managed: Managed) -> Managed:
 
 
 def conflict_error(conflicts: Sequence[tuple[str, Path]]) -> ApiError:
-    """409 with a cause per conflict, and all of them in one message."""
+    """Return the 409 for an apply with these (manager identifier, path) conflicts. It has one cause per conflict."""
     causes = [
-        {"reason": "FieldManagerConflict", "message": f"conflict with {_shown(manager)}", "field": shown(path)}
+        {"reason": "FieldManagerConflict", "message": f"conflict with {_describe_manager(manager)}", "field": shown(path)}
         for manager, path in conflicts
     ]
     if len(conflicts) == 1:
         manager, path = conflicts[0]
-        message = f"Apply failed with 1 conflict: conflict with {_shown(manager)}: {shown(path)}"
+        message = f"Apply failed with 1 conflict: conflict with {_describe_manager(manager)}: {shown(path)}"
     else:
         lines: list[str] = []
         for manager in sorted({name for name, _ in conflicts}):
-            lines.append(f"conflicts with {_shown(manager)}:")
+            lines.append(f"conflicts with {_describe_manager(manager)}:")
             lines += [f"- {shown(path)}" for name, path in conflicts if name == manager]
         message = f"Apply failed with {len(conflicts)} conflicts: " + "\n".join(lines)
     return ApiError(409, "Conflict", message, {"causes": causes})
 
 
-def _shown(manager: str) -> str:
-    known = orjson.loads(manager)
-    text = quote(known.get("manager", ""))
-    if known.get("subresource"):
-        text += f" with subresource {quote(known['subresource'])}"
-    return f"{text} using {known['apiVersion']}" if known["operation"] == UPDATE else text
+def _describe_manager(manager: str) -> str:
+    identifier = orjson.loads(manager)
+    text = quote(identifier.get("manager", ""))
+    if identifier.get("subresource"):
+        text += f" with subresource {quote(identifier['subresource'])}"
+    return f"{text} using {identifier['apiVersion']}" if identifier["operation"] == UPDATE else text

@@ -4,6 +4,8 @@ A ``Claim`` is one manager's set of field paths at one version. An update takes 
 apply owns the fields in its configuration; changing another manager's field is a conflict unless forced. A field dropped from the
 configuration is removed from the object, unless another manager owns it.
 
+In the functions below, ``schema`` is the schema of the object, and ``claims`` maps each manager's identifier to its claim.
+
 Upstream: structured-merge-diff/v6/merge/update.go. All versions of a kind share one schema here, so nothing is converted.
 """
 
@@ -20,14 +22,14 @@ class Claim(NamedTuple):
 
     paths: Paths
     version: str
-    applied: bool
+    applied: bool  # True for Apply, False for Update
 
 
 Claims = dict[str, Claim]
 
 
 class Conflicts(Exception):
-    """An apply would change fields of other managers: (manager, path) pairs in upstream's order."""
+    """An apply would change fields that other managers own. ``conflicts`` has (manager, path) pairs in upstream's order."""
 
     def __init__(self, conflicts: list[tuple[str, Path]]) -> None:
         super().__init__(f"{len(conflicts)} conflicts")
@@ -35,65 +37,69 @@ class Conflicts(Exception):
 
 
 def updated(
-    old: Object, new: Object, at: Field, claims: Claims, manager: str, version: str, ignored: tuple[Path, ...] = ()
+    old: Object, new: Object, schema: Field, claims: Claims, manager: str, version: str, ignored: tuple[Path, ...] = ()
 ) -> Claims:
     """The claims after ``manager`` updates ``old`` to ``new``. It does not acquire fields under ``ignored``."""
-    difference = compare(old, new, at)
+    difference = compare(old, new, schema)
     changed = without(frozenset(difference.added | difference.modified), ignored)
     removed = without(frozenset(difference.removed), ignored)
-    rest = _reduced(claims, manager, changed, removed)
-    mine = rest.get(manager, Claim(NOTHING, version, False))
-    paths = without((mine.paths - removed) | changed, ignored)
+    new_claims = _take_from_others(claims, manager, changed, removed)
+    previous = new_claims.get(manager, Claim(NOTHING, version, False))
+    paths = without((previous.paths - removed) | changed, ignored)
     if paths:
-        rest[manager] = Claim(paths, version, False)
+        new_claims[manager] = Claim(paths, version, False)
     else:
-        rest.pop(manager, None)
-    return rest
+        new_claims.pop(manager, None)
+    return new_claims
 
 
 def applied(
-    live: Object, config: Object, at: Field, claims: Claims, manager: str, version: str, force: bool, ignored: tuple[Path, ...] = ()
+    live: Object, config: Object, schema: Field, claims: Claims, manager: str, version: str, force: bool, ignored: tuple[Path, ...] = ()
 ) -> tuple[Object | None, Claims]:
-    """The object and the claims after ``manager`` has applied ``config``; no object when nothing changes. Raises Conflicts."""
-    merged = merge(live, config, at)
-    last = claims.get(manager)
-    claims = {**claims, manager: Claim(without(field_set(config, at), ignored), version, True)}
-    new = _pruned(merged, at, claims, last)
-    difference = compare(live, new, at)
+    """Return the object and the claims after ``manager`` applies ``config``. The object is None if it does not change.
+
+    Raise Conflicts if the apply changes a field of another manager, unless ``force`` is set.
+    """
+    merged = merge(live, config, schema)
+    last_applied = claims.get(manager)
+    claims = {**claims, manager: Claim(without(field_set(config, schema), ignored), version, True)}
+    new = _prune(merged, schema, claims, last_applied)
+    difference = compare(live, new, schema)
     changed = without(frozenset(difference.added | difference.modified), ignored)
     removed = without(frozenset(difference.removed), ignored)
     conflicts = [(other, path) for other, claim in claims.items() if other != manager for path in claim.paths & changed]
     if conflicts and not force:
         raise Conflicts(sorted(conflicts, key=lambda conflict: (conflict[0], set_order(conflict[1]))))
-    rest = _reduced(claims, manager, changed, removed)
-    if not rest[manager].paths:
-        del rest[manager]
-    return (None if equal(live, new) else new), rest
+    new_claims = _take_from_others(claims, manager, changed, removed)
+    if not new_claims[manager].paths:
+        del new_claims[manager]
+    return (None if equal(live, new) else new), new_claims
 
 
-def _reduced(claims: Claims, manager: str, changed: Paths, removed: Paths) -> Claims:
+def _take_from_others(claims: Claims, manager: str, changed: Paths, removed: Paths) -> Claims:
     """Remove the fields that ``manager`` changed or deleted from the claims of all other managers."""
     lost = changed | removed
-    rest: Claims = {}
+    new_claims: Claims = {}
     for name, claim in claims.items():
         if name != manager and not lost.isdisjoint(claim.paths):
             claim = claim._replace(paths=claim.paths - lost)
         if claim.paths or name == manager:
-            rest[name] = claim
-    return rest
+            new_claims[name] = claim
+    return new_claims
 
 
-def _pruned(merged: Object, at: Field, claims: Claims, last: Claim | None) -> Object:
+def _prune(merged: Object, schema: Field, claims: Claims, last_applied: Claim | None) -> Object:
     """Remove from ``merged`` the fields that this manager applied before and that no manager owns now."""
-    if last is None or not last.paths:
+    if last_applied is None or not last_applied.paths:
         return merged
-    before = with_named_fields(last.paths, at)
-    pruned = remove(merged, before, at) or {}
+    # Remove everything that was applied before, then add back what a manager owns now and what was never part of that apply.
+    applied_before = with_named_fields(last_applied.paths, schema)
+    pruned = remove(merged, applied_before, schema) or {}
     owned: set[Path] = set()
     for claim in claims.values():
         owned |= claim.paths
-    had = with_named_fields(field_set(merged, at), at)
-    keeps = with_named_fields(field_set(pruned, at), at) | with_named_fields(frozenset(owned), at)
-    pruned = remove(merged, had - keeps, at) or {}
-    keeps = with_named_fields(field_set(pruned, at), at)
-    return remove(merged, (had - keeps) & before, at) or {}
+    merged_paths = with_named_fields(field_set(merged, schema), schema)
+    kept_paths = with_named_fields(field_set(pruned, schema), schema) | with_named_fields(frozenset(owned), schema)
+    pruned = remove(merged, merged_paths - kept_paths, schema) or {}
+    kept_paths = with_named_fields(field_set(pruned, schema), schema)
+    return remove(merged, (merged_paths - kept_paths) & applied_before, schema) or {}

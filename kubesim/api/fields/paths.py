@@ -1,8 +1,8 @@
-"""Sets of field paths, as plain Python sets, and their FieldsV1 form.
+"""Sets of field paths for server-side apply, and their conversion to and from FieldsV1, the format of ``managedFields``.
 
-A path is a tuple of elements, each in FieldsV1's own spelling: ``f:spec`` a field, ``k:{"name":"c"}`` an item of a list by its keys,
-``v:"x"`` an item of a set by its value, ``i:0`` an item by its place. In FieldsV1 an element whose own path is in the set has the
-member ``.``, unless nothing is below it.
+A path is a tuple of elements, spelled as in FieldsV1: ``f:spec`` is a field, ``k:{"name":"c"}`` a list item by its keys, ``v:"x"`` a set
+item by its value, and ``i:0`` a list item by its index. FieldsV1 nests the elements as a tree. An inner node whose path is itself in the
+set has the extra key ``.``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -38,7 +38,7 @@ def _sort_key(path: Path) -> tuple[tuple[int, str], ...]:
 
 
 def set_order(path: Path) -> tuple[tuple[int, int, str], ...]:
-    """A sort key for upstream's iteration order: at each level, members come before children."""
+    """A sort key for upstream's iteration order: at each level, paths that end there come before paths that go deeper."""
     last = len(path) - 1
     return tuple((int(depth != last), _RANKS.get(element[:1], 4), element) for depth, element in enumerate(path))
 
@@ -70,26 +70,26 @@ def _collect(node: Any, path: Path, found: list[Path]) -> None:
 
 
 def field(name: str) -> str:
-    """The element of a field."""
+    """Return the path element for a field."""
     return f"f:{name}"
 
 
 def key_element(keys: Mapping[str, Any]) -> str:
-    """The element of a list item by its keys, which are sorted."""
+    """Return the path element for a list item with these keys. The keys are sorted."""
     return "k:" + orjson.dumps(dict(keys), option=orjson.OPT_SORT_KEYS).decode()
 
 
 def value_element(value: Any) -> str:
-    """The element of a set item."""
+    """Return the path element for an item of a set."""
     return "v:" + orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode()
 
 
 def shown(path: Path) -> str:
     """A path as messages show it: ``.spec.containers[name="c"].image``."""
-    return "".join(_shown(element) for element in path)
+    return "".join(_format_element(element) for element in path)
 
 
-def _shown(element: str) -> str:
+def _format_element(element: str) -> str:
     kind, text = element[:2], element[2:]
     if kind == "f:":
         return f".{text}"

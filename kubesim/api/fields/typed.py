@@ -3,6 +3,8 @@
 The schema makes a list a map (keyed), a set or atomic, and a map granular or atomic. Without a schema, maps are granular and lists atomic.
 Objects are compared in their serialized form (``api.always``), because Go's empty structs count as present.
 
+A ``Field`` is the schema of a value. Its one-character type codes are listed in ``api/schema.py``. An *element* is one step of a path.
+
 Upstream: structured-merge-diff/v6/typed.
 """
 
@@ -19,9 +21,10 @@ from kubesim.types import Object
 ANY = Field("*")
 RAW_EXTENSION = "io.k8s.apimachinery.pkg.runtime.RawExtension"
 MISSING: Any = object()
-KEY_DEFAULTS = {"protocol": "TCP", "name": ""}  # of list keys that upstream's schema gives a default
-_NUMBERS, _UNTYPED = "iln", "xq"
-_NO_SET_ITEMS: dict[type, str] = {
+KEY_DEFAULTS = {"protocol": "TCP", "name": ""}  # the defaults that upstream's schema gives to list keys
+_NUMBERS = "iln"  # the type codes of int32, int64 and number
+_UNTYPED = "xq"  # the type codes of int-or-string and quantity, which accept any scalar
+_INVALID_SET_ITEMS: dict[type, str] = {
     dict: "associative list without keys has an element that's a map type",
     list: "not supported: associative list with lists as elements",
     type(None): "associative list without keys has an element that's an explicit null",
@@ -33,11 +36,11 @@ class Shape(NamedTuple):
 
     kind: str
     atomic: bool = True
-    fields: Mapping[str, Field] | None = None  # of a struct
-    item: Field = ANY
-    keys: tuple[str, ...] = ()  # of a list that is a map; none for a set
-    code: str = "s"
-    is_open: bool = False  # of a struct: it also has fields that its schema does not declare
+    fields: Mapping[str, Field] | None = None  # the declared fields, if the map is a struct
+    item: Field = ANY  # the schema of a list's items or a map's values
+    keys: tuple[str, ...] = ()  # the fields that identify a list's items; empty for a set
+    code: str = "s"  # a scalar's type code
+    is_open: bool = False  # whether a struct accepts fields that its schema does not declare
     key_defaults: tuple[tuple[str, Any], ...] = ()
 
 
@@ -57,21 +60,21 @@ class Invalid(ValueError):
         return messages[0] if len(messages) == 1 else "\n  ".join(["errors:", *messages])
 
 
-def shape_of(at: Field, value: Any) -> Shape:
+def shape_of(schema: Field, value: Any) -> Shape:
     """The shape of a field, deduced from its value if it has no schema."""
-    code, map_type = at.code, at.map_type
+    code, map_type = schema.code, schema.map_type
     if code == "@":
-        known = definition(at.ref)
-        if known is not None and known.fields:
-            return Shape("map", "atomic" in (map_type, known.map_type), known.fields, is_open=known.is_open or known.is_below_open)
-        if at.ref == RAW_EXTENSION:
+        struct = definition(schema.ref)
+        if struct is not None and struct.fields:
+            return Shape("map", "atomic" in (map_type, struct.map_type), struct.fields, is_open=struct.is_open or struct.is_below_open)
+        if schema.ref == RAW_EXTENSION:
             return Shape("scalar", code="*")
-        code = known.code if known is not None and known.code != "@" else "*"
+        code = struct.code if struct is not None and struct.code != "@" else "*"
     if code == "a":
-        keys = at.list_keys if at.list_type == "map" else ()
-        return Shape("list", at.list_type not in ("map", "set"), item=at.item or ANY, keys=keys, key_defaults=at.key_defaults)
+        keys = schema.list_keys if schema.list_type == "map" else ()
+        return Shape("list", schema.list_type not in ("map", "set"), item=schema.item or ANY, keys=keys, key_defaults=schema.key_defaults)
     if code == "m":
-        return Shape("map", map_type == "atomic", item=at.item or ANY)
+        return Shape("map", map_type == "atomic", item=schema.item or ANY)
     if code in "*o":
         if isinstance(value, dict):
             return Shape("map", map_type == "atomic")
@@ -79,15 +82,15 @@ def shape_of(at: Field, value: Any) -> Shape:
     return Shape("scalar", code=code)
 
 
-def _child(shape: Shape, name: str) -> Field:
+def _child_schema(shape: Shape, name: str) -> Field:
     return shape.fields.get(name, ANY) if shape.fields is not None else shape.item
 
 
 def element_of(shape: Shape, item: Any) -> str:
-    """The path element of an item of a list that is a map or a set. Raises ValueError when it has no keys."""
+    """Return the path element for an item of a keyed list or a set. Raise ValueError if the item cannot be identified."""
     if not shape.keys:
         if isinstance(item, (dict, list)) or item is None:
-            raise ValueError(next(why for type_, why in _NO_SET_ITEMS.items() if isinstance(item, type_)))
+            raise ValueError(next(why for type_, why in _INVALID_SET_ITEMS.items() if isinstance(item, type_)))
         return value_element(item)
     if item is None:
         raise ValueError("associative list with keys may not have a null element")
@@ -95,7 +98,7 @@ def element_of(shape: Shape, item: Any) -> str:
         raise ValueError("associative list with keys may not have non-map elements")
     keys = dict(shape.key_defaults) | {name: item[name] for name in shape.keys if item.get(name) is not None}
     for name in shape.keys:
-        if name not in keys and name in KEY_DEFAULTS and (name != "name" or "name" in _defaulted(shape)):
+        if name not in keys and name in KEY_DEFAULTS and (name != "name" or "name" in _keys_with_default(shape)):
             keys[name] = KEY_DEFAULTS[name]
     if not keys:
         names = "[" + " ".join(f'"{name}"' for name in shape.keys) + "]"
@@ -104,36 +107,36 @@ def element_of(shape: Shape, item: Any) -> str:
     return key_element(keys)
 
 
-def _defaulted(shape: Shape) -> tuple[str, ...]:
-    """The list keys that have a default. For example, a LocalObjectReference's name defaults to ""."""
+def _keys_with_default(shape: Shape) -> tuple[str, ...]:
+    """Return ("name",) if the list's items are LocalObjectReferences, the only type whose key ``name`` defaults to ""."""
     return ("name",) if shape.item.ref.endswith("core.v1.LocalObjectReference") else ()
 
 
 # -- the fields of a value ---------------------------------------------------------------------------------------------------------
 
 
-def field_set(value: Any, at: Field) -> Paths:
+def field_set(value: Any, schema: Field) -> Paths:
     """Every field of a value: leaves, items of lists, entries of maps."""
     found: set[Path] = set()
-    _fields(value, at, (), found)
+    _collect_paths(value, schema, (), found)
     return frozenset(found)
 
 
-def _fields(value: Any, at: Field, path: Path, found: set[Path]) -> None:
-    shape = shape_of(at, value)
+def _collect_paths(value: Any, schema: Field, path: Path, found: set[Path]) -> None:
+    shape = shape_of(schema, value)
     if shape.kind == "scalar" or shape.atomic:
         found.add(path)
     elif shape.kind == "list":
-        for element, items in _by_element(shape, value).items():
+        for element, items in _group_by_element(shape, value).items():
             if len(items) == 1:  # items with duplicate keys contribute no nested fields
-                _fields(items[0], shape.item, (*path, element), found)
+                _collect_paths(items[0], shape.item, (*path, element), found)
             found.add((*path, element))
     else:
         for name, item in (value or {}).items():
-            below = (*path, field(name))
-            _fields(item, _child(shape, name), below, found)
+            child_path = (*path, field(name))
+            _collect_paths(item, _child_schema(shape, name), child_path, found)
             if item is None or item == {} or shape.fields is None or name not in shape.fields:
-                found.add(below)
+                found.add(child_path)
 
 
 def _items(shape: Shape, value: Any) -> Iterator[tuple[str, Any]]:
@@ -146,20 +149,20 @@ def _items(shape: Shape, value: Any) -> Iterator[tuple[str, Any]]:
 # -- two values --------------------------------------------------------------------------------------------------------------------
 
 
-def compare(old: Any, new: Any, at: Field) -> Comparison:
+def compare(old: Any, new: Any, schema: Field) -> Comparison:
     """The paths at which ``new`` differs from ``old``. O(fields of both); parts that are the same object cost nothing."""
     result = Comparison(set(), set(), set())
-    _compare(old, new, at, (), result)
+    _compare(old, new, schema, (), result)
     return result
 
 
-def _compare(old: Any, new: Any, at: Field, path: Path, result: Comparison) -> None:
+def _compare(old: Any, new: Any, schema: Field, path: Path, result: Comparison) -> None:
     if old is new:
         return
-    if at.code in "*o" and at.map_type != "atomic" and _changes_type(old, new):
+    if schema.code in "*o" and schema.map_type != "atomic" and _changes_type(old, new):
         result.modified.add(path)
         old, new = (each if isinstance(each, dict) else {} for each in (old, new))
-    shape = shape_of(at, new if new is not MISSING and new is not None else old)
+    shape = shape_of(schema, new if new is not MISSING and new is not None else old)
     if shape.kind == "scalar" or shape.atomic or (_is_empty(old) and _is_empty(new)):
         if old is MISSING:
             result.added.add(path)
@@ -171,9 +174,9 @@ def _compare(old: Any, new: Any, at: Field, path: Path, result: Comparison) -> N
     if shape.kind == "list":
         _compare_lists(shape, old, new, path, result)
     else:
-        before, after = _map(old), _map(new)
+        before, after = _as_map(old), _as_map(new)
         for name in {**before, **after}:
-            _compare(before.get(name, MISSING), after.get(name, MISSING), _child(shape, name), (*path, field(name)), result)
+            _compare(before.get(name, MISSING), after.get(name, MISSING), _child_schema(shape, name), (*path, field(name)), result)
     if old is MISSING:
         result.added.add(path)
     elif new is MISSING:
@@ -186,34 +189,34 @@ def _changes_type(old: Any, new: Any) -> bool:
 
 
 def _compare_lists(shape: Shape, old: Any, new: Any, path: Path, result: Comparison) -> None:
-    before, after = _by_element(shape, old), _by_element(shape, new)
+    before, after = _group_by_element(shape, old), _group_by_element(shape, new)
     for element in {**before, **after}:
-        olds, news = before.get(element, []), after.get(element, [])
-        below = (*path, element)
-        old_one, new_one = olds[0] if olds else MISSING, news[0] if news else MISSING
-        if len(olds) <= 1 and len(news) <= 1:
-            _compare(old_one, new_one, shape.item, below, result)
-        elif len(olds) > 1 and len(news) > 1:
-            if not equal(olds, news):
-                result.modified.add(below)
-        elif len(olds) > 1:
-            if news:
-                _compare(MISSING, new_one, shape.item, below, result)
-            result.removed.add(below)
+        old_items, new_items = before.get(element, []), after.get(element, [])
+        child_path = (*path, element)
+        old_item, new_item = old_items[0] if old_items else MISSING, new_items[0] if new_items else MISSING
+        if len(old_items) <= 1 and len(new_items) <= 1:
+            _compare(old_item, new_item, shape.item, child_path, result)
+        elif len(old_items) > 1 and len(new_items) > 1:
+            if not equal(old_items, new_items):
+                result.modified.add(child_path)
+        elif len(old_items) > 1:
+            if new_items:
+                _compare(MISSING, new_item, shape.item, child_path, result)
+            result.removed.add(child_path)
         else:
-            if olds:
-                _compare(old_one, MISSING, shape.item, below, result)
-            result.added.add(below)
+            if old_items:
+                _compare(old_item, MISSING, shape.item, child_path, result)
+            result.added.add(child_path)
 
 
-def _by_element(shape: Shape, value: Any) -> dict[str, list[Any]]:
+def _group_by_element(shape: Shape, value: Any) -> dict[str, list[Any]]:
     found: dict[str, list[Any]] = {}
     for element, item in _items(shape, None if value is MISSING else value):
         found.setdefault(element, []).append(item)
     return found
 
 
-def _map(value: Any) -> Object:
+def _as_map(value: Any) -> Object:
     if value is MISSING or value is None:
         return {}
     if not isinstance(value, dict):
@@ -227,8 +230,10 @@ def _is_empty(value: Any) -> bool:
 
 def equal(left: Any, right: Any) -> bool:
     """Whether two JSON values are the same; true is not 1."""
-    if left is right or left != right:
-        return left is right
+    if left is right:
+        return True
+    if left != right:
+        return False
     if isinstance(left, dict):
         return all(equal(item, right[key]) for key, item in left.items())
     return all(map(equal, left, right)) if isinstance(left, list) else isinstance(left, bool) is isinstance(right, bool)
@@ -237,57 +242,57 @@ def equal(left: Any, right: Any) -> bool:
 # -- merge -------------------------------------------------------------------------------------------------------------------------
 
 
-def merge(live: Any, applied: Any, at: Field) -> Any:
+def merge(live: Any, applied: Any, schema: Field) -> Any:
     """Merge ``applied`` into ``live``. Lists follow the order of ``applied``, interleaved with the items that only ``live`` has."""
     if applied is MISSING:
         return live
     if live is MISSING or _changes_type(live, applied):
         live = None
-    shape = shape_of(at, applied if applied is not None else live)
+    shape = shape_of(schema, applied if applied is not None else live)
     if shape.kind == "scalar" or shape.atomic or (_is_empty(live) and _is_empty(applied)):
         return applied
     if shape.kind == "list":
         return _merge_lists(shape, live or [], applied or [])
     merged = dict(live or {})
     for name, value in (applied or {}).items():
-        merged[name] = merge(merged.get(name, MISSING), value, _child(shape, name))
+        merged[name] = merge(merged.get(name, MISSING), value, _child_schema(shape, name))
     return merged
 
 
 def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]:
-    """Both orders are kept where they agree; where they do not, that of ``applied`` wins. O(items)."""
-    lefts = [element_of(shape, item) for item in live]
-    rights = [element_of(shape, item) for item in applied]
-    left_items = {element: item for element, item in zip(lefts, live) if lefts.count(element) == 1}
-    right_items = dict(zip(rights, applied))
-    shared = [element for element in rights if element in set(lefts)]
+    """Merge two keyed lists or sets. Where their orders conflict, the order of ``applied`` wins."""
+    live_elements = [element_of(shape, item) for item in live]
+    applied_elements = [element_of(shape, item) for item in applied]
+    live_items = {element: item for element, item in zip(live_elements, live) if live_elements.count(element) == 1}
+    applied_items = dict(zip(applied_elements, applied))
+    shared = [element for element in applied_elements if element in set(live_elements)]
     merged: list[Any] = []
     done: set[str] = set()
-    left = right = next_shared = 0
-    while left < len(lefts) or right < len(rights):
-        if left < len(lefts) and right < len(rights):
-            element = lefts[left]
-            if element == rights[right]:
+    live_index = applied_index = next_shared = 0  # positions in ``live``, ``applied`` and ``shared``
+    while live_index < len(live_elements) or applied_index < len(applied_elements):
+        if live_index < len(live_elements) and applied_index < len(applied_elements):
+            element = live_elements[live_index]
+            if element == applied_elements[applied_index]:
                 done.add(element)
-                merged.append(merge(left_items.get(element, MISSING), right_items[element], shape.item))
-                left, right, next_shared = left + 1, right + 1, next_shared + 1
+                merged.append(merge(live_items.get(element, MISSING), applied_items[element], shape.item))
+                live_index, applied_index, next_shared = live_index + 1, applied_index + 1, next_shared + 1
                 continue
-            if element in right_items and next_shared < len(shared) and shared[next_shared] != element:
-                left += 1  # in both lists, but ``applied`` places it later
+            if element in applied_items and next_shared < len(shared) and shared[next_shared] != element:
+                live_index += 1  # in both lists, but ``applied`` places it later
                 continue
-        if left < len(lefts):
-            element = lefts[left]
-            if element not in right_items:
-                merged.append(live[left])
-                left += 1
+        if live_index < len(live_elements):
+            element = live_elements[live_index]
+            if element not in applied_items:
+                merged.append(live[live_index])
+                live_index += 1
                 continue
             if element in done:
-                left += 1
-        if right < len(rights):
-            element = rights[right]
+                live_index += 1
+        if applied_index < len(applied_elements):
+            element = applied_elements[applied_index]
             done.add(element)
-            merged.append(merge(left_items.get(element, MISSING), right_items[element], shape.item))
-            right += 1
+            merged.append(merge(live_items.get(element, MISSING), applied_items[element], shape.item))
+            applied_index += 1
             if next_shared < len(shared) and shared[next_shared] == element:
                 next_shared += 1
     return merged
@@ -296,12 +301,13 @@ def _merge_lists(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]
 # -- removal -----------------------------------------------------------------------------------------------------------------------
 
 
-def remove(value: Any, paths: Paths, at: Field) -> Any:
+def remove(value: Any, paths: Paths, schema: Field) -> Any:
     """``value`` without the fields at ``paths``. A map or list that becomes empty is kept (since v1.36)."""
-    return _remove(value, _trie(paths), at)
+    return _remove(value, _trie(paths), schema)
 
 
 def _trie(paths: Paths) -> Object:
+    """Arrange paths as nested dicts keyed by element. The key "" marks the end of a path."""
     root: Object = {}
     for path in paths:
         node = root
@@ -311,63 +317,63 @@ def _trie(paths: Paths) -> Object:
     return root
 
 
-def _remove(value: Any, unwanted: Object, at: Field) -> Any:
-    shape = shape_of(at, value)
+def _remove(value: Any, unwanted: Object, schema: Field) -> Any:
+    shape = shape_of(schema, value)
     if shape.kind == "scalar" or shape.atomic or not value:
         return value
     if shape.kind == "list":
         items = []
         for element, item in _items(shape, value):
-            below = unwanted.get(element)
-            if below is None:
+            subtrie = unwanted.get(element)
+            if subtrie is None:
                 items.append(item)
-            elif "" not in below:
-                items.append(_remove(item, below, shape.item))
+            elif "" not in subtrie:
+                items.append(_remove(item, subtrie, shape.item))
         return items
-    left: Object = {}
+    kept: Object = {}
     for name, item in value.items():
-        below = unwanted.get(field(name))
-        if below is None:
-            left[name] = item
-        elif "" not in below:
-            left[name] = _remove(item, below, _child(shape, name))
-    return left
+        subtrie = unwanted.get(field(name))
+        if subtrie is None:
+            kept[name] = item
+        elif "" not in subtrie:
+            kept[name] = _remove(item, subtrie, _child_schema(shape, name))
+    return kept
 
 
-def with_named_fields(paths: Paths, at: Field) -> Paths:
+def with_named_fields(paths: Paths, schema: Field) -> Paths:
     """Extend a set with every struct field that is an ancestor of one of its paths."""
     found = set(paths)
     for path in paths:
-        here = at
+        current = schema
         for depth, element in enumerate(path):
-            shape = shape_of(here, {} if element[:2] == "f:" else [])
+            shape = shape_of(current, {} if element[:2] == "f:" else [])
             if element[:2] == "f:":
                 name = element[2:]
                 if depth + 1 < len(path) and shape.fields is not None and name in shape.fields:
                     found.add(path[: depth + 1])
-                here = _child(shape, name)
+                current = _child_schema(shape, name)
             else:
-                here = shape.item
+                current = shape.item
     return frozenset(found)
 
 
 # -- validation --
 
 
-def check(value: Any, at: Field) -> None:
-    """Raise Invalid when a value does not fit its schema: unknown fields, wrong types, items without keys or with the same ones."""
-    messages = list(_check(value, at, ()))
+def check(value: Any, schema: Field) -> None:
+    """Raise Invalid if a value does not fit its schema: unknown fields, wrong types, or list items with missing or duplicate keys."""
+    messages = list(_check(value, schema, ()))
     if messages:
         raise Invalid(messages)
 
 
-def _check(value: Any, at: Field, path: Path) -> Iterator[str]:
+def _check(value: Any, schema: Field, path: Path) -> Iterator[str]:
     if value is None:
         return
-    shape = shape_of(at, value)
+    shape = shape_of(schema, value)
     where = f"{shown(path)}: " if path else ""
     if shape.kind == "scalar":
-        why = _wrong_scalar(shape.code, value)
+        why = _scalar_error(shape.code, value)
         if why:
             yield where + why
     elif shape.kind == "list":
@@ -376,11 +382,11 @@ def _check(value: Any, at: Field, path: Path) -> Iterator[str]:
         yield f"{where}expected map, got {_go_value(value)}"
     else:
         for name, item in value.items():
-            below = (*path, field(str(name)))
+            child_path = (*path, field(str(name)))
             if shape.fields is not None and name not in shape.fields and not shape.is_open:
-                yield f"{shown(below)}: field not declared in schema"
+                yield f"{shown(child_path)}: field not declared in schema"
                 return  # upstream also skips the rest of this map
-            yield from _check(item, _child(shape, name), below)
+            yield from _check(item, _child_schema(shape, name), child_path)
 
 
 def _check_list(value: Any, shape: Shape, path: Path, where: str) -> Iterator[str]:
@@ -402,7 +408,7 @@ def _check_list(value: Any, shape: Shape, path: Path, where: str) -> Iterator[st
         yield from _check(item, shape.item, (*path, element))
 
 
-def _wrong_scalar(code: str, value: Any) -> str:
+def _scalar_error(code: str, value: Any) -> str:
     if code == "*":
         return ""
     if code in _UNTYPED:
@@ -426,7 +432,7 @@ def _go_type(value: Any) -> str:
 
 
 def _go_syntax(value: Any) -> str:
-    """A value as %#v shows it."""
+    """Format a value as Go's ``%#v`` does."""
     if isinstance(value, dict):
         inner = ", ".join(f"{orjson.dumps(key).decode()}:{_go_syntax(value[key])}" for key in sorted(value))
         return f"map[string]interface {{}}{{{inner}}}"

@@ -1,4 +1,4 @@
-"""Go's text/template, the language of kwok's Stages: actions, pipelines, variables, definitions, and the functions that Stages use.
+"""An implementation of Go's text/template, the template language of kwok's Stage resources and of scheduler_perf's object templates.
 
     Template("{{ range .items }}{{ .name | Quote }} {{ end }}", {"Quote": ...}).render(data)
 

@@ -1,6 +1,6 @@
-"""Template execution. Each node is compiled once into a closure, because a kwok Stage is rendered for every Pod.
+"""Render Go templates. Each syntax node is compiled once into a closure, because a template in a kwok Stage is rendered for every Pod.
 
-A missing map key is nil and prints as ``<no value>``. Nil, zero and empty values are false.
+A missing map key is nil and prints as ``<no value>``. Nil, zero and empty values are false. ``parser.Node`` lists the kinds of nodes.
 
 Upstream: Go's text/template/exec.go.
 """
@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.go_template.errors import TemplateError
-from kubesim.api.go_template.functions import FUNCTIONS, SIZE_MAX, bounded, is_true, shown
+from kubesim.api.go_template.functions import FUNCTIONS, SIZE_MAX, check_size, is_true, shown
 from kubesim.api.go_template.parser import (
     ASSIGN,
     BREAK,
@@ -35,7 +35,7 @@ SHORT_CIRCUITS = ("and", "or")
 
 
 class Frame:
-    """Execution state: dot, the variable stack, the output so far and the call depth."""
+    """Execution state: the value of ``.`` (dot), the variable stack, the output so far and the call depth."""
 
     __slots__ = ("depth", "dot", "out", "variables")
 
@@ -46,8 +46,8 @@ class Frame:
         self.variables: list[tuple[str, Any]] = [("$", dot)]
 
 
-Value = Callable[[Frame], Any]
-Step = Callable[[Frame], str | None]  # None, or "break" or "continue" for the enclosing loop
+Value = Callable[[Frame], Any]  # a compiled expression
+Statement = Callable[[Frame], str | None]  # a compiled action; returns None, or "break" or "continue" for the enclosing loop
 
 
 class Template:
@@ -57,7 +57,7 @@ class Template:
         self._functions = {**FUNCTIONS, **(functions or {})}
         try:
             nodes, definitions = parse(source)
-            self._defined: dict[str, Step] = dict.fromkeys(definitions, _nothing)
+            self._defined: dict[str, Statement] = dict.fromkeys(definitions, _do_nothing)
             for name, body in definitions.items():
                 self._defined[name] = self._block(body)
             self._run = self._block(nodes)
@@ -77,15 +77,15 @@ class Template:
 
     # -- actions --
 
-    def _block(self, nodes: Sequence[Node]) -> Step:
+    def _block(self, nodes: Sequence[Node]) -> Statement:
         """Compile a sequence of nodes. Variables declared in it go out of scope at its end."""
-        steps = [self._step(node) for node in nodes]
+        steps = [self._statement(node) for node in nodes]
 
         def run(frame: Frame) -> str | None:
-            frame.out.append("")  # counts as a step, so that loops without output end too
+            frame.out.append("")  # the length of ``out`` counts steps, so that the limit also ends loops without output
             if len(frame.out) > SIZE_MAX:
                 raise TemplateError(nodes[0].line if nodes else 1, f"the template exceeds the limit of {SIZE_MAX:,} steps")
-            mark = len(frame.variables)
+            scope_start = len(frame.variables)
             try:
                 for step in steps:
                     jump = step(frame)
@@ -93,28 +93,28 @@ class Template:
                         return jump
                 return None
             finally:
-                del frame.variables[mark:]
+                del frame.variables[scope_start:]
 
         return run
 
-    def _step(self, node: Node) -> Step:
+    def _statement(self, node: Node) -> Statement:
         kind, line, parts = node
         if kind == TEXT:
-            return _writer(parts[0])
+            return _write_text(parts[0])
         if kind == OUTPUT:
             value = self._value(parts[0])
             return lambda frame: frame.out.append(shown(value(frame)))
         if kind in (DECLARE, ASSIGN):
-            return _setter(line, parts[0], self._value(parts[1]), kind == DECLARE)
+            return _set_variable(line, parts[0], self._value(parts[1]), kind == DECLARE)
         if kind == CALL:
             return self._call(line, *parts)
         if kind in (BREAK, CONTINUE):
             return lambda frame: kind
         names, value, body, otherwise = parts
-        pieces = names, self._value(value), self._block(body), self._block(otherwise)
-        return _loop(line, *pieces) if kind == RANGE else _branch(*pieces, moves_dot=kind == WITH)
+        compiled = names, self._value(value), self._block(body), self._block(otherwise)
+        return _loop(line, *compiled) if kind == RANGE else _branch(*compiled, sets_dot=kind == WITH)
 
-    def _call(self, line: int, name: str, argument: Node | None) -> Step:
+    def _call(self, line: int, name: str, argument: Node | None) -> Statement:
         if name not in self._defined:
             raise TemplateError(line, f'template "{name}" is not defined')
         value = None if argument is None else self._value(argument)
@@ -151,14 +151,14 @@ class Template:
         assert found is not None
         return found
 
-    def _function(self, line: int, name: str, arguments: Iterable[Node], last: Value | None) -> Value:
-        """A call; ``last`` is the value that came through the pipe."""
+    def _function(self, line: int, name: str, arguments: Iterable[Node], piped: Value | None) -> Value:
+        """Compile a function call. ``piped`` is the previous command of the pipeline, whose result is the final argument."""
         function = self._functions.get(name)
-        values = [*map(self._value, arguments), *([last] if last is not None else [])]
+        values = [*map(self._value, arguments), *([piped] if piped is not None else [])]
         if name in SHORT_CIRCUITS:
             if not values:
                 raise TemplateError(line, f'"{name}" needs an argument')
-            return _first(values, name == "or")
+            return _short_circuit(values, name == "or")
         if function is None:
             raise TemplateError(line, f'function "{name}" is not defined')
 
@@ -166,7 +166,7 @@ class Template:
             try:
                 result = function(*[value(frame) for value in values])
                 if isinstance(result, str):
-                    bounded(len(result))
+                    check_size(len(result))
                 return result
             except TemplateError:
                 raise
@@ -176,15 +176,15 @@ class Template:
         return run
 
 
-def _nothing(frame: Frame) -> None:
+def _do_nothing(frame: Frame) -> None:
     return None
 
 
-def _writer(text: str) -> Step:
+def _write_text(text: str) -> Statement:
     return lambda frame: frame.out.append(text)
 
 
-def _setter(line: int, name: str, value: Value, declares: bool) -> Step:
+def _set_variable(line: int, name: str, value: Value, declares: bool) -> Statement:
     def run(frame: Frame) -> None:
         found = value(frame)
         if declares:
@@ -199,7 +199,7 @@ def _setter(line: int, name: str, value: Value, declares: bool) -> Step:
     return run
 
 
-def _first(values: Sequence[Value], truth: bool) -> Value:
+def _short_circuit(values: Sequence[Value], truth: bool) -> Value:
     """Short-circuit ``or`` and ``and``: return the first true (``or``) or false (``and``) argument, else the last."""
 
     def run(frame: Frame) -> Any:
@@ -215,17 +215,17 @@ def _first(values: Sequence[Value], truth: bool) -> Value:
 
 def _variable(line: int, name: str) -> Value:
     def run(frame: Frame) -> Any:
-        for known, value in reversed(frame.variables):
-            if known == name:
+        for variable_name, value in reversed(frame.variables):
+            if variable_name == name:
                 return value
         raise TemplateError(line, f'undefined variable "{name}"')
 
     return run
 
 
-def _field(line: int, of: Value, name: str) -> Value:
+def _field(line: int, operand: Value, name: str) -> Value:
     def run(frame: Frame) -> Any:
-        value = of(frame)
+        value = operand(frame)
         if value is None:
             return None
         if not isinstance(value, dict):
@@ -235,25 +235,27 @@ def _field(line: int, of: Value, name: str) -> Value:
     return run
 
 
-def _branch(names: Sequence[str], value: Value, body: Step, otherwise: Step, moves_dot: bool) -> Step:
+def _branch(names: Sequence[str], value: Value, body: Statement, otherwise: Statement, sets_dot: bool) -> Statement:
+    """Build ``if``, or ``with`` if ``sets_dot`` is set. ``names`` are the variables that the condition declares."""
+
     def run(frame: Frame) -> str | None:
         found = value(frame)
-        mark, dot = len(frame.variables), frame.dot
+        scope_start, dot = len(frame.variables), frame.dot
         frame.variables += [(name, found) for name in names]
         truth = is_true(found)
-        if moves_dot and truth:
+        if sets_dot and truth:
             frame.dot = found
         try:
             return (body if truth else otherwise)(frame)
         finally:
             frame.dot = dot
-            del frame.variables[mark:]
+            del frame.variables[scope_start:]
 
     return run
 
 
-def _pairs(line: int, value: Any) -> Iterator[tuple[Any, Any]]:
-    """What ``range`` goes through: a list, a map in the order of its keys, a number; nil is empty."""
+def _range_pairs(line: int, value: Any) -> Iterator[tuple[Any, Any]]:
+    """Return the (key, item) pairs for ``range``: over a list, a map in key order, or an integer. Nil has no pairs."""
     if value is None:
         return iter(())
     if isinstance(value, dict):
@@ -265,24 +267,24 @@ def _pairs(line: int, value: Any) -> Iterator[tuple[Any, Any]]:
     raise TemplateError(line, f"range can't iterate over {shown(value)}")
 
 
-def _loop(line: int, names: Sequence[str], value: Value, body: Step, otherwise: Step) -> Step:
+def _loop(line: int, names: Sequence[str], value: Value, body: Statement, otherwise: Statement) -> Statement:
     def run(frame: Frame) -> str | None:
-        pairs = list(_pairs(line, value(frame)))
+        pairs = list(_range_pairs(line, value(frame)))
         if not pairs:
             return otherwise(frame)
-        mark, dot = len(frame.variables), frame.dot
+        scope_start, dot = len(frame.variables), frame.dot
         try:
             for key, item in pairs:
                 if names:
                     frame.variables += [(names[-1], item)] if len(names) == 1 else [(names[0], key), (names[1], item)]
                 frame.dot = item
                 jump = body(frame)
-                del frame.variables[mark:]
+                del frame.variables[scope_start:]
                 if jump == BREAK:
                     break
         finally:
             frame.dot = dot
-            del frame.variables[mark:]
+            del frame.variables[scope_start:]
         return None
 
     return run

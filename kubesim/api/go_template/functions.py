@@ -10,18 +10,18 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-SIZE_MAX = 1_000_000  # characters of a string, items of a list, steps of one rendering
+SIZE_MAX = 1_000_000  # the limit on the characters of a string, the items of a list and the steps of one rendering
 
 
-def bounded(size: int) -> int:
-    """The size of a value that is about to be built. Raises ValueError above the limit."""
+def check_size(size: int) -> int:
+    """Return ``size``, the size of a value about to be built. Raise ValueError if it exceeds ``SIZE_MAX``."""
     if size > SIZE_MAX:
         raise ValueError(f"the result exceeds the limit of {SIZE_MAX:,} characters or items")
     return size
 
 
 def is_true(value: Any) -> bool:
-    """Go's truth: not nil, not zero, not empty."""
+    """Whether a Go template treats a value as true: it is not nil, zero or empty."""
     return bool(value)
 
 
@@ -38,7 +38,7 @@ def shown(value: Any) -> str:
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
-def _kind(value: Any) -> str:
+def _comparison_kind(value: Any) -> str:
     return "bool" if isinstance(value, bool) else "number" if isinstance(value, int | float) else type(value).__name__
 
 
@@ -47,13 +47,13 @@ def _equal(value: Any, *others: Any) -> bool:
     if not others:
         raise TypeError("missing argument for comparison")
     for other in others:
-        if value is not None and other is not None and _kind(value) != _kind(other):
+        if value is not None and other is not None and _comparison_kind(value) != _comparison_kind(other):
             raise TypeError("incompatible types for comparison")
     return any(value == other for other in others)
 
 
 def _less(value: Any, other: Any) -> bool:
-    if _kind(value) != _kind(other) or _kind(value) not in ("number", "str"):
+    if _comparison_kind(value) != _comparison_kind(other) or _comparison_kind(value) not in ("number", "str"):
         raise TypeError("incompatible types for comparison")
     return bool(value < other)
 
@@ -71,21 +71,24 @@ def _index(value: Any, *keys: Any) -> Any:
     return value
 
 
-def _format(pattern: str, *values: Any) -> str:
+def _printf(pattern: str, *values: Any) -> str:
     """Printf for plain values: %v %s %d %q %t %f %x with width and precision."""
-    left = list(values)
+    remaining = list(values)
 
     def replace(match: re.Match[str]) -> str:
         flags, verb = match[1], match[2]
         if verb == "%":
             return "%"
-        if not left:
+        if not remaining:
             return f"%!{verb}(MISSING)"
-        value = left.pop(0)
-        bounded(sum(map(int, re.findall(r"\d+", flags))))
+        value = remaining.pop(0)
+        check_size(sum(map(int, re.findall(r"\d+", flags))))  # reject a huge width or precision
         if verb in "dfx" and isinstance(value, int | float):
             return f"%{flags}{verb}" % value
-        text = json.dumps(value) if verb == "q" else "<nil>" if value is None else shown(value)
+        if verb == "q":
+            text = json.dumps(value)
+        else:
+            text = "<nil>" if value is None else shown(value)
         return f"%{flags}s" % text
 
     return re.sub(r"%([-+ 0#]*\d*(?:\.\d+)?)([vsdqtfx%])", replace, pattern)
@@ -103,17 +106,17 @@ def _dictionary(*pairs: Any) -> dict[str, Any]:
     return {shown(pairs[index]): pairs[index + 1] if index + 1 < len(pairs) else "" for index in range(0, len(pairs), 2)}
 
 
-def _text(value: Any) -> str:
+def _to_string(value: Any) -> str:
     return "" if value is None else shown(value)
 
 
 def _replace(old: str, new: str, text: str) -> str:
-    bounded(text.count(old) * len(new))
+    check_size(text.count(old) * len(new))
     return text.replace(old, new)
 
 
 def _indent(count: int, text: str) -> str:
-    return " " * bounded(count) + _replace("\n", "\n" + " " * count, text)
+    return " " * check_size(count) + _replace("\n", "\n" + " " * count, text)
 
 
 def _divide(value: Any, other: Any) -> int:
@@ -122,7 +125,7 @@ def _divide(value: Any, other: Any) -> int:
 
 
 FUNCTIONS: dict[str, Callable[..., Any]] = {
-    # Go's own
+    # Go's built-ins
     "not": lambda value: not is_true(value),
     "eq": _equal,
     "ne": lambda value, other: not _equal(value, other),
@@ -132,14 +135,14 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "ge": lambda value, other: not _less(value, other),
     "index": _index,
     "len": len,
-    "print": lambda *values: "".join(_text(value) for value in values),
-    "printf": _format,
-    "println": lambda *values: " ".join(_text(value) for value in values) + "\n",
+    "print": lambda *values: "".join(_to_string(value) for value in values),
+    "printf": _printf,
+    "println": lambda *values: " ".join(_to_string(value) for value in values) + "\n",
     # sprig: numbers
     "add": lambda *values: sum(_integer(value) for value in values),
     "add1": lambda value: _integer(value) + 1,
     "sub": lambda value, other: _integer(value) - _integer(other),
-    "mul": lambda value, other: (_integer(value) * _integer(other) + 2**63) % 2**64 - 2**63,
+    "mul": lambda value, other: (_integer(value) * _integer(other) + 2**63) % 2**64 - 2**63,  # wraps like an int64
     "div": _divide,
     "mod": lambda value, other: _integer(value) - _divide(value, other) * _integer(other),
     "max": lambda *values: max(_integer(value) for value in values),
@@ -147,11 +150,11 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "int": _integer,
     "int64": _integer,
     "atoi": _integer,
-    "until": lambda count: list(range(bounded(_integer(count)))),
+    "until": lambda count: list(range(check_size(_integer(count)))),
     # sprig: strings
-    "toString": _text,
-    "quote": lambda *values: " ".join(json.dumps(_text(value), ensure_ascii=False) for value in values if value is not None),
-    "squote": lambda *values: " ".join(f"'{_text(value)}'" for value in values if value is not None),
+    "toString": _to_string,
+    "quote": lambda *values: " ".join(json.dumps(_to_string(value), ensure_ascii=False) for value in values if value is not None),
+    "squote": lambda *values: " ".join(f"'{_to_string(value)}'" for value in values if value is not None),
     "lower": str.lower,
     "upper": str.upper,
     "trim": str.strip,
@@ -162,7 +165,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "contains": lambda part, text: part in text,
     "hasPrefix": lambda prefix, text: text.startswith(prefix),
     "hasSuffix": lambda suffix, text: text.endswith(suffix),
-    "join": lambda separator, values: separator.join(_text(value) for value in values),
+    "join": lambda separator, values: separator.join(_to_string(value) for value in values),
     "splitList": lambda separator, text: text.split(separator),
     "indent": _indent,
     "nindent": lambda count, text: "\n" + _indent(count, text),

@@ -1,4 +1,4 @@
-"""The parser of Go templates.
+"""Parse a Go template into a tree of ``Node`` objects, which ``evaluation.py`` compiles. An *action* is the text between ``{{`` and ``}}``.
 
 Upstream: Go's text/template/parse (lex.go, parse.go).
 """
@@ -30,7 +30,15 @@ class Token(NamedTuple):
 
 
 class Node(NamedTuple):
-    """An action or a value, with its kind, line and kind-specific parts."""
+    """A node of the syntax tree. The contents of ``parts`` depend on ``kind``:
+
+    - TEXT: (text,); OUTPUT: (pipeline,); BREAK, CONTINUE and DOT: ()
+    - DECLARE and ASSIGN: (variable, pipeline)
+    - IF, WITH and RANGE: (variables, pipeline, body nodes, else nodes)
+    - CALL: (template name, pipeline or None)
+    - CONSTANT: (value,); VARIABLE and FUNCTION: (name,); FIELD: (operand, field name)
+    - PIPE: one tuple of operands per command
+    """
 
     kind: str
     line: int
@@ -48,28 +56,28 @@ class Action(NamedTuple):
 def split(source: str) -> list[Action]:
     """Split the source into text and actions, applying trim markers and dropping comments."""
     found: list[Action] = []
-    at, trims = 0, False
+    at, trims_next_text = 0, False
     while True:
         start = source.find("{{", at)
         text = source[at:] if start < 0 else source[at:start]
-        if trims:
+        if trims_next_text:
             text = text.lstrip(" \t\r\n")
         if start >= 0 and re.match(r"\{\{-[ \t\r\n]", source[start : start + 4]):
             text = text.rstrip(" \t\r\n")
         if text:
-            found.append(Action(_line(source, at), text, None))
+            found.append(Action(_line_number(source, at), text, None))
         if start < 0:
             return found
-        tokens, at, trims = _action(source, start)
+        tokens, at, trims_next_text = _scan_action(source, start)
         if tokens is not None:
-            found.append(Action(_line(source, start), "", tokens))
+            found.append(Action(_line_number(source, start), "", tokens))
 
 
-def _line(source: str, at: int) -> int:
+def _line_number(source: str, at: int) -> int:
     return source.count("\n", 0, at) + 1
 
 
-def _action(source: str, start: int) -> tuple[list[Token] | None, int, bool]:
+def _scan_action(source: str, start: int) -> tuple[list[Token] | None, int, bool]:
     """The tokens of the action at ``start`` (None for a comment), where it ends, and whether it trims what follows."""
     at = start + 2
     if re.match(r"-[ \t\r\n]", source[at : at + 2]):
@@ -86,7 +94,8 @@ def _action(source: str, start: int) -> tuple[list[Token] | None, int, bool]:
         match = _TOKEN.match(source, at)
         if match is None:
             rest = source[at : at + 1]
-            raise TemplateError(_line(source, start), f'unexpected "{rest}" in an action' if rest else "an action is not closed by }}")
+            message = f'unexpected "{rest}" in an action' if rest else "an action is not closed by }}"
+            raise TemplateError(_line_number(source, start), message)
         at = match.end()
         if match.lastgroup == "space":
             spaced = True
@@ -104,14 +113,14 @@ def parse(source: str) -> tuple[tuple[Node, ...], dict[str, tuple[Node, ...]]]:
 
 
 class _Parser:
-    """Recursive descent over actions; ``tokens`` are those of the present one."""
+    """A recursive descent parser. ``position`` indexes ``actions``, and ``token_index`` indexes the current action's ``tokens``."""
 
     def __init__(self, actions: list[Action]) -> None:
         self.actions = actions
         self.position = 0
         self.definitions: dict[str, tuple[Node, ...]] = {}
         self.tokens: list[Token] = []
-        self.at = 0
+        self.token_index = 0
         self.line = 1
         self.depth = 0
 
@@ -123,7 +132,7 @@ class _Parser:
     def nodes(self, ends: tuple[str, ...]) -> tuple[tuple[Node, ...], str]:
         """Parse nodes up to an action that starts with a keyword in ``ends``. Also returns the keyword; its arguments stay unread."""
         found: list[Node] = []
-        opened = self.line
+        opening_line = self.line
         self.depth += 1
         if self.depth > DEPTH_MAX:
             raise self.error("actions are nested too deeply")
@@ -134,49 +143,50 @@ class _Parser:
             if action.tokens is None:
                 found.append(Node(TEXT, action.line, (action.text,)))
                 continue
-            self.tokens, self.at = action.tokens, 0
-            word = self.word()
+            self.tokens, self.token_index = action.tokens, 0
+            word = self.keyword()
             if word in ends and word:
                 self.depth -= 1
                 return tuple(found), word
             node = self.action(word)
-            self.finish()
+            self.expect_end()
             if node is not None:
                 found.append(node)
         if ends:
-            raise TemplateError(opened, "this action has no {{ end }}")
+            raise TemplateError(opening_line, "this action has no {{ end }}")
         return tuple(found), ""
 
-    def word(self) -> str:
-        """The keyword at the beginning of an action."""
+    def keyword(self) -> str:
+        """Consume and return the keyword that starts the current action, or return "" if there is none."""
         token = self.tokens[0] if self.tokens else None
         keywords = ("if", "with", "range", "end", "else", "define", "block", "template", "break", "continue")
         if token is not None and token.kind == "name" and token.text in keywords:
-            self.at = 1
+            self.token_index = 1
             return token.text
         return ""
 
-    def finish(self) -> None:
-        if self.at < len(self.tokens):
-            raise self.error(f'unexpected "{self.tokens[self.at].text}"')
+    def expect_end(self) -> None:
+        """Raise TemplateError if the current action has unread tokens."""
+        if self.token_index < len(self.tokens):
+            raise self.error(f'unexpected "{self.tokens[self.token_index].text}"')
 
     def action(self, word: str) -> Node | None:
         line = self.line
         if word in ("if", "with", "range"):
             return self.branch(word)
         if word in ("define", "block"):
-            name = self.quoted(word)
+            name = self.template_name(word)
             value = self.pipeline() if word == "block" else None
-            self.finish()
+            self.expect_end()
             self.definitions[name], _ = self.nodes(("end",))
             return None if value is None else Node(CALL, line, (name, value))
         if word == "template":
-            return Node(CALL, line, (self.quoted(word), self.pipeline() if self.at < len(self.tokens) else None))
+            return Node(CALL, line, (self.template_name(word), self.pipeline() if self.token_index < len(self.tokens) else None))
         if word in ("break", "continue"):
             return Node(word, line, ())
         if word:
             raise self.error(f"unexpected {{{{ {word} }}}}")
-        names, operator = self.declared()
+        names, operator = self.assignment_targets()
         if operator:
             return Node(DECLARE if operator == ":=" else ASSIGN, line, (names[0], self.pipeline()))
         return Node(OUTPUT, line, (self.pipeline(),))
@@ -184,56 +194,59 @@ class _Parser:
     def branch(self, word: str) -> Node:
         """``if``, ``with`` or ``range`` with its ``else``; ``else if`` is an ``if`` inside of the ``else``."""
         line = self.line
-        names, _ = self.declared()
+        names, _ = self.assignment_targets()
         value = self.pipeline()
-        self.finish()
+        self.expect_end()
         body, end = self.nodes(("end", "else"))
         otherwise: tuple[Node, ...] = ()
         if end == "else":
-            if self.at < len(self.tokens):
-                chained = self.tokens[self.at].text
+            if self.token_index < len(self.tokens):
+                chained = self.tokens[self.token_index].text
                 if chained not in ("if", "with") or word == "range":
                     raise self.error(f'unexpected "{chained}" after else')
-                self.at += 1
+                self.token_index += 1
                 otherwise = (self.branch(chained),)
             else:
                 otherwise, _ = self.nodes(("end",))
-        self.finish()
+        self.expect_end()
         return Node(word, line, (names, value, body, otherwise))
 
-    def quoted(self, word: str) -> str:
+    def template_name(self, word: str) -> str:
         token = self.next()
         if token is None or token.kind != "string":
             raise self.error(f"{word} needs the name of a template in quotes")
         return str(_literal(token))
 
-    def declared(self) -> tuple[tuple[str, ...], str]:
-        """The variables before ``:=`` or ``=``, and which of the two it is."""
-        rest = self.tokens[self.at : self.at + 4]
+    def assignment_targets(self) -> tuple[tuple[str, ...], str]:
+        """Consume a leading ``$a :=`` or ``$a, $b :=`` (or ``=``). Return the variables and the operator, or ``((), "")``."""
+        rest = self.tokens[self.token_index : self.token_index + 4]
         kinds = [token.kind for token in rest]
         texts = [token.text for token in rest]
         count = 2 if kinds[:3] == ["variable", "operator", "variable"] and texts[1] == "," else 1
         width = 2 * count - 1
         if kinds[:1] == ["variable"] and len(rest) > width and texts[width] in (":=", "="):
-            self.at += width + 1
+            self.token_index += width + 1
             return tuple(texts[0:width:2]), texts[width]
         return (), ""
 
     # -- pipelines --
 
     def next(self) -> Token | None:
-        token = self.tokens[self.at] if self.at < len(self.tokens) else None
-        self.at += 1
+        token = self.tokens[self.token_index] if self.token_index < len(self.tokens) else None
+        self.token_index += 1
         return token
 
-    def peek(self) -> str:
-        return self.tokens[self.at].text if self.at < len(self.tokens) and self.tokens[self.at].kind == "operator" else ""
+    def peek_operator(self) -> str:
+        """Return the next token's text if it is an operator, and "" otherwise."""
+        if self.token_index < len(self.tokens) and self.tokens[self.token_index].kind == "operator":
+            return self.tokens[self.token_index].text
+        return ""
 
     def pipeline(self) -> Node:
         """Commands joined by ``|``: each gets the value of the one before it as its last argument."""
         commands = [self.command()]
-        while self.peek() == "|":
-            self.at += 1
+        while self.peek_operator() == "|":
+            self.token_index += 1
             commands.append(self.command())
         if any(len(command) == 1 and command[0].kind != FUNCTION for command in commands[1:]):
             raise self.error("only a function can follow |")
@@ -241,7 +254,7 @@ class _Parser:
 
     def command(self) -> tuple[Node, ...]:
         operands: list[Node] = []
-        while self.at < len(self.tokens) and self.peek() not in ("|", ")"):
+        while self.token_index < len(self.tokens) and self.peek_operator() not in ("|", ")"):
             operands.append(self.operand())
         if not operands:
             raise self.error("a value is missing")
@@ -255,9 +268,9 @@ class _Parser:
         kind, text = token.kind, token.text
         if kind == "operator" and text == "(":
             found = self.pipeline()
-            if self.peek() != ")":
+            if self.peek_operator() != ")":
                 raise self.error("a parenthesis is not closed")
-            self.at += 1
+            self.token_index += 1
         elif kind == "operator" and text == ".":
             found = Node(DOT, self.line, ())
         elif kind == "field":
@@ -272,9 +285,12 @@ class _Parser:
             found = Node(CONSTANT, self.line, (_literal(token),))
         else:
             raise self.error(f'unexpected "{text}"')
-        while self.at < len(self.tokens) and self.tokens[self.at].kind == "field" and not self.tokens[self.at].spaced:
-            found = Node(FIELD, self.line, (found, self.tokens[self.at].text[1:]))
-            self.at += 1
+        while self.token_index < len(self.tokens):  # fields that follow without a space, as in ``$pod.spec.nodeName``
+            following = self.tokens[self.token_index]
+            if following.kind != "field" or following.spaced:
+                break
+            found = Node(FIELD, self.line, (found, following.text[1:]))
+            self.token_index += 1
         return found
 
 
@@ -287,9 +303,9 @@ def _literal(token: Token) -> Any:
         return int(text) if digits.isdigit() and len(digits) <= 20 else float(text)
     if text[0] == "`":
         return text[1:-1]
-    plain = re.sub(
+    unescaped = re.sub(
         r"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|(.))",
         lambda match: chr(int(match[1] or match[2], 16)) if match[1] or match[2] else _ESCAPES.get(match[3], match[3]),
         text[1:-1],
     )
-    return ord(plain) if token.kind == "character" else plain
+    return ord(unescaped) if token.kind == "character" else unescaped

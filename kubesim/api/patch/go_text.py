@@ -1,10 +1,10 @@
-"""Values as Go prints them with %v, for messages that carry a patch."""
+"""Format JSON values as Go's ``%v`` does, for error messages that quote a patch or an object."""
 
 from typing import Any
 
 
 def go_text(value: Any) -> str:
-    """``map[a:1 b:[x y]]``: keys sorted, strings bare, null as <nil>."""
+    """Format a value as in ``map[a:1 b:[x y]]``: keys are sorted, strings are unquoted, and null is ``<nil>``."""
     if isinstance(value, dict):
         return "map[" + " ".join(f"{key}:{go_text(value[key])}" for key in sorted(value)) + "]"
     if isinstance(value, list):
@@ -17,7 +17,7 @@ def go_text(value: Any) -> str:
 
 
 def _float_text(value: float) -> str:
-    """The shortest digits, with an exponent from 1e+06 on and below 0.0001."""
+    """Format a float with the fewest digits that identify it, using an exponent from 1e+06 upwards and below 0.0001."""
     digits = repr(value).partition("e")[0].replace(".", "").lstrip("-0").rstrip("0")
     places = max(len(digits) - 1, 0)
     text = f"{value:.{places}e}"

@@ -1,7 +1,7 @@
-"""RFC 6902 as upstream's library applies it (evanphx/json-patch v4 with negative indices).
+"""Apply a JSON patch (RFC 6902) as upstream's library does (evanphx/json-patch v4 with negative indices).
 
-Where it differs from the RFC: ``replace`` of a member that is not there adds it, ``test`` of one against null passes, and a negative
-index counts from the end. Operations run in order; the first that fails rejects the patch as a whole.
+It differs from the RFC in three ways: ``replace`` adds a missing member, ``test`` treats a missing member as null, and a negative index
+counts from the end. Operations run in order, and the first failure rejects the whole patch.
 """
 
 from collections.abc import Callable
@@ -18,7 +18,7 @@ OPERATIONS_MAX = 10_000
 _MISSING = object()
 
 
-class _Failed(Exception):
+class _NotApplicable(Exception):
     """An operation does not apply."""
 
 
@@ -66,10 +66,10 @@ def apply_operations(obj: Object, operations: list[Object]) -> Object:
     copied_bytes = 0
     for operation in operations:
         try:
-            if operation.get("op") == "copy":  # each can double the object
-                copied_bytes += len(orjson.dumps(_get(result, _pointer(operation.get("from"))), default=str))
-            result = _applied(result, operation)
-        except (_Failed, orjson.JSONEncodeError):
+            if operation.get("op") == "copy":  # limited, because each copy can double the size of the object
+                copied_bytes += len(orjson.dumps(_get(result, _parse_pointer(operation.get("from"))), default=str))
+            result = _apply_operation(result, operation)
+        except (_NotApplicable, orjson.JSONEncodeError):
             raise PatchFailed(operation) from None
         if copied_bytes > BODY_BYTES_MAX:
             raise too_large(f"the copy operations of a JSON patch may add at most {BODY_BYTES_MAX} bytes")
@@ -79,8 +79,8 @@ def apply_operations(obj: Object, operations: list[Object]) -> Object:
     return patched
 
 
-def _applied(document: Any, operation: Object) -> Any:
-    path = _pointer(operation.get("path"))
+def _apply_operation(document: Any, operation: Object) -> Any:
+    path = _parse_pointer(operation.get("path"))
     name = operation.get("op")
     if name == "add":
         return _edit(document, path, lambda parent, key: _add(parent, key, operation.get("value")))
@@ -92,32 +92,32 @@ def _applied(document: Any, operation: Object) -> Any:
         _test(_get(document, path), operation.get("value"))
         return document
     if name in ("move", "copy"):
-        source = _pointer(operation.get("from"))
+        source = _parse_pointer(operation.get("from"))
         value = _get(document, source)
         if name == "move":
             document = _edit(document, source, _remove)
         value = None if value is _MISSING else value
         return _edit(document, path, lambda parent, key: _add(parent, key, value))
-    raise _Failed
+    raise _NotApplicable
 
 
-def _pointer(text: Any) -> list[str]:
-    """The parts of a JSON pointer; the root alone cannot be patched."""
+def _parse_pointer(text: Any) -> list[str]:
+    """Split a JSON pointer into unescaped keys. The empty pointer is rejected, because the root itself cannot be patched."""
     if not isinstance(text, str) or not text.startswith("/") or text.count("/") > FIELDS_DEPTH_MAX:
-        raise _Failed
+        raise _NotApplicable
     return [part.replace("~1", "/").replace("~0", "~") for part in text[1:].split("/")]
 
 
 def _index(items: list[Any], key: str, size: int) -> int:
-    """A position below ``size``; -1 is the last one."""
+    """Parse a list index and check that it is below ``size``. A negative index counts from the end."""
     try:
         index = int(key)
     except ValueError:
-        raise _Failed from None
+        raise _NotApplicable from None
     if index < 0:
         index += size
     if not 0 <= index < size:
-        raise _Failed
+        raise _NotApplicable
     return index
 
 
@@ -126,7 +126,7 @@ def _child(parent: Any, key: str) -> Any:
         return parent.get(key, _MISSING)
     if isinstance(parent, list):
         return parent[_index(parent, key, len(parent))]
-    raise _Failed
+    raise _NotApplicable
 
 
 def _get(document: Any, path: list[str]) -> Any:
@@ -134,7 +134,7 @@ def _get(document: Any, path: list[str]) -> Any:
     for key in path[:-1]:
         document = _child(document, key)
         if document is _MISSING or document is None:
-            raise _Failed
+            raise _NotApplicable
     return _child(document, path[-1])
 
 
@@ -143,11 +143,11 @@ def _edit(document: Any, path: list[str], edit: Callable[[Any, str], Any]) -> An
     key = path[0]
     if len(path) == 1:
         if not isinstance(document, (dict, list)):
-            raise _Failed
+            raise _NotApplicable
         return edit(document.copy(), key)
     child = _child(document, key)
     if child is _MISSING:
-        raise _Failed
+        raise _NotApplicable
     copy = document.copy()
     copy[key if isinstance(copy, dict) else _index(copy, key, len(copy))] = _edit(child, path[1:], edit)
     return copy
@@ -171,7 +171,7 @@ def _replace(parent: Any, key: str, value: Any) -> Any:
 def _remove(parent: Any, key: str) -> Any:
     if isinstance(parent, dict):
         if key not in parent:
-            raise _Failed
+            raise _NotApplicable
         del parent[key]
     else:
         del parent[_index(parent, key, len(parent))]
@@ -182,4 +182,4 @@ def _test(value: Any, wanted: Any) -> None:
     if value is _MISSING:
         value = None
     if value != wanted or isinstance(value, bool) is not isinstance(wanted, bool):
-        raise _Failed
+        raise _NotApplicable

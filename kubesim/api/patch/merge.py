@@ -1,4 +1,4 @@
-"""RFC 7386: a map merges into a map, null removes, everything else replaces."""
+"""Apply a JSON merge patch (RFC 7386): a map merges into a map, null removes a key, and any other value replaces the old one."""
 
 from typing import Any
 
@@ -25,11 +25,11 @@ def _not_a_map(patch: Any) -> ApiError:
 
 
 def merged(target: Any, patch: Any) -> Any:
-    """``patch`` merged into ``target``, any two JSON values; the same target when nothing changes."""
+    """Merge the JSON value ``patch`` into ``target``, without modifying either. A map that does not change is returned as it is."""
     if not isinstance(patch, dict):
         return patch
     base = target if isinstance(target, dict) else {}
-    result: Object | None = None if base is target else {}
+    result: Object | None = None if base is target else {}  # None until the first change, when ``base`` is copied
     for key, value in patch.items():
         if value is None:
             if key in (base if result is None else result):

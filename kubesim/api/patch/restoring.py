@@ -1,6 +1,7 @@
-"""The errors of Go's unstructured-to-typed converter for values of the wrong type.
+"""Reword a wrong-type error as Go's unstructured-to-typed converter reports it, such as "cannot restore slice from string".
 
-Strategic merge patch and server-side apply use that converter. Other bodies get the JSON decoder's errors (``api.schema``).
+Upstream uses that converter for strategic merge patches and server-side apply. Other request bodies get the JSON decoder's errors, which
+come from ``api/schema.py``. That module also lists the type codes, such as "a" (list), "m" (map), "y" (bytes) and "@" (struct).
 
 Upstream: apimachinery/pkg/runtime/converter.go.
 """
@@ -10,27 +11,27 @@ from typing import Any
 
 from kubesim.api.schema import Problem, go_type
 
-_KINDS = {bool: "bool", str: "string", int: "int64", float: "float64", list: "slice", dict: "map"}
-_OWN_DECODERS = "qtux"  # quantities, times and int-or-strings have custom JSON unmarshallers
+_GO_KINDS = {bool: "bool", str: "string", int: "int64", float: "float64", list: "slice", dict: "map"}
+_CUSTOM_DECODER_CODES = "qtux"  # quantities, times and int-or-strings have custom JSON unmarshallers
 _FIELD = re.compile("Go struct field [^ ]+ of")
 
 
 def restore_message(problem: Problem) -> str:
     """The converter's message for a value of the wrong type."""
-    value, at = problem.value, problem.at
-    kind = _KINDS[type(value)]
-    if at.code in _OWN_DECODERS:
+    value, expected = problem.value, problem.at
+    kind = _GO_KINDS[type(value)]
+    if expected.code in _CUSTOM_DECODER_CODES:
         return _FIELD.sub("Go value of", problem.message)
-    if at.code == "y" and kind == "string":
+    if expected.code == "y" and kind == "string":
         return f"error decoding from json: {problem.message}"
-    if at.code in "ay":
+    if expected.code in "ay":
         return f"cannot restore slice from {kind}"
-    if at.code == "m":
+    if expected.code == "m":
         return f"cannot restore map from {kind}"
-    if at.code in "@o":
+    if expected.code in "@o":
         return f"cannot restore struct from: {kind}"
-    name = go_type(at)
-    return f"cannot convert {kind} to {name}" if _is_convertible(value, at.code) else f"unrecognized type: {name}"
+    name = go_type(expected)
+    return f"cannot convert {kind} to {name}" if _is_convertible(value, expected.code) else f"unrecognized type: {name}"
 
 
 def _is_convertible(value: Any, code: str) -> bool:

@@ -1,14 +1,14 @@
-"""Strategic merge patch: lists merge by key where the schema says so, and directives steer it.
+"""Apply a strategic merge patch: a merge patch in which lists merge by key if their field's patch strategy in the schema is "merge".
 
-Upstream: apimachinery/pkg/util/strategicpatch/patch.go. The schema tells the strategy of each field:
+Upstream: apimachinery/pkg/util/strategicpatch/patch.go. A patch can also contain these directives:
 
 =================================  ==================================================================================
 directive                          meaning
 =================================  ==================================================================================
-$patch: replace | delete | merge   of a map or of an item of a merging list
-$setElementOrder/<list>            the order of the items afterwards; items only the server knows keep their place
-$deleteFromPrimitiveList/<list>    values to take out of a list of scalars
-$retainKeys                        the only fields that stay (of a union such as a volume's source)
+$patch: replace | delete | merge   what to do with the map, or the item of a merged list, that contains it
+$setElementOrder/<list>            the order of the merged items; items only in the live object keep their position
+$deleteFromPrimitiveList/<list>    values to remove from a list of scalars
+$retainKeys                        the only fields to keep, for a union such as a volume's source
 =================================  ==================================================================================
 
 Merging a map costs O(fields of the patch), merging a list O(items of the object + items of the patch).
@@ -26,7 +26,7 @@ DIRECTIVE = "$patch"
 RETAIN_KEYS = "$retainKeys"
 ORDER_PREFIX = "$setElementOrder"
 DELETE_PREFIX = "$deleteFromPrimitiveList"
-_LISTS = {ORDER_PREFIX: "setElementOrder", DELETE_PREFIX: "primitive"}
+_LIST_DIRECTIVES = {ORDER_PREFIX: "setElementOrder", DELETE_PREFIX: "primitive"}
 _GO_TYPES = {dict: "map[string]interface {}", list: "[]interface {}", str: "string", bool: "bool", int: "int64", float: "float64"}
 _ANY = Field("*")
 
@@ -35,7 +35,7 @@ def apply_strategic_patch(obj: Object, patch: Any, schema_name: str) -> Object:
     """Merge ``patch`` into ``obj``, an object of the definition ``schema_name``.
 
     Raises:
-        ApiError: 400 when the patch is not a map, 500 with upstream's sentence when its directives are wrong.
+        ApiError: 400 when the patch is not a map, 500 with upstream's message when its directives are invalid.
     """
     if patch is None:
         patch = {}
@@ -44,40 +44,40 @@ def apply_strategic_patch(obj: Object, patch: Any, schema_name: str) -> Object:
     return _merge_map(obj, patch, Field("@", ref=schema_name))
 
 
-def _field_of(at: Field, name: str) -> Field:
+def _field_of(schema: Field, name: str) -> Field:
     """The schema of a map's field. For unknown fields, lists are replaced and maps are merged."""
-    if at.code == "@":
-        known = definition(at.ref)
-        return known.fields.get(name, _ANY) if known else _ANY
-    return at.item if at.code == "m" and at.item is not None else _ANY
+    if schema.code == "@":
+        struct = definition(schema.ref)
+        return struct.fields.get(name, _ANY) if struct else _ANY
+    return schema.item if schema.code == "m" and schema.item is not None else _ANY
 
 
-def _merge_map(original: Object, patch: Object, at: Field) -> Object:
-    """One level: directives of the map itself, ordered lists, then field by field."""
+def _merge_map(original: Object, patch: Object, schema: Field) -> Object:
+    """Merge one map: first its ``$patch`` and ``$retainKeys``, then the lists with a ``$setElementOrder``, then the other fields."""
     if DIRECTIVE in patch:
-        return _replaced_map(patch)
+        return _apply_map_directive(patch)
     rest = dict(patch)
     result = _retain_keys(dict(original), rest)
-    _merge_ordered_lists(result, rest, at)
+    _merge_ordered_lists(result, rest, schema)
     for key, value in rest.items():
-        is_less = key.startswith(DELETE_PREFIX)
-        name = _list_name(key, DELETE_PREFIX) if is_less else key
+        is_deletion = key.startswith(DELETE_PREFIX)
+        name = _list_name(key, DELETE_PREFIX) if is_deletion else key
         if value is None:
             result.pop(name, None)
         else:
-            _merge_field(result, name, value, _field_of(at, name), is_less)
+            _merge_field(result, name, value, _field_of(schema, name), is_deletion)
     return result
 
 
 def _list_name(key: str, prefix: str) -> str:
-    """The list that a directive ``prefix/list`` is about."""
+    """Return the list's name from a directive key of the form ``prefix/name``."""
     head, slash, name = key.partition("/")
     if head != prefix or not slash:
-        raise bad_request(f"invalid patch format of {_LISTS[prefix]} list")
+        raise bad_request(f"invalid patch format of {_LIST_DIRECTIVES[prefix]} list")
     return name
 
 
-def _replaced_map(patch: Object) -> Object:
+def _apply_map_directive(patch: Object) -> Object:
     directive = patch[DIRECTIVE]
     if directive == "replace":
         return {key: value for key, value in patch.items() if key != DIRECTIVE}
@@ -86,11 +86,11 @@ def _replaced_map(patch: Object) -> Object:
     raise internal(f"unknown patch type: {go_text(directive)} in map: {go_text(patch)}")
 
 
-def _merge_field(result: Object, key: str, value: Any, at: Field, is_less: bool) -> None:
-    """Merge one field. With ``is_less``, ``value`` holds scalars to delete from a list."""
+def _merge_field(result: Object, key: str, value: Any, schema: Field, is_deletion: bool) -> None:
+    """Merge one field. With ``is_deletion``, ``value`` holds scalars to delete from a list."""
     old = result.get(key)
     if key not in result or json_kind(old) != json_kind(value) or old is None:
-        if is_less:
+        if is_deletion:
             return
         new, keep = _without_directives(value)
         if keep:
@@ -98,18 +98,18 @@ def _merge_field(result: Object, key: str, value: Any, at: Field, is_less: bool)
         else:
             result.pop(key, None)
     elif isinstance(value, dict):
-        if "replace" in at.patch_strategies:
+        if "replace" in schema.patch_strategies:
             result[key] = value
         else:
-            result[key] = _merge_map(old, value, at)
-    elif isinstance(value, list) and ("merge" in at.patch_strategies or is_less):
-        result[key] = _merge_list(old, value, at, is_less)
+            result[key] = _merge_map(old, value, schema)
+    elif isinstance(value, list) and ("merge" in schema.patch_strategies or is_deletion):
+        result[key] = _merge_list(old, value, schema, is_deletion)
     else:
         result[key] = value
 
 
 def _without_directives(value: Any) -> tuple[Any, bool]:
-    """Strip nulls and directive maps from a newly added value. Gives False if the value is itself a directive map."""
+    """Strip nulls and maps with ``$patch`` from a newly added value. Return (value, keep); ``keep`` is False for such a map."""
     if isinstance(value, dict):
         if DIRECTIVE in value:
             return None, False
@@ -121,39 +121,39 @@ def _without_directives(value: Any) -> tuple[Any, bool]:
 
 
 def _retain_keys(result: Object, patch: Object) -> Object:
-    """Take away the fields that $retainKeys does not name; every field that the patch sets must be named."""
+    """Pop ``$retainKeys`` from the patch and drop the fields that it does not list. It must list every field that the patch sets."""
     if RETAIN_KEYS not in patch:
         return result
     retained = patch.pop(RETAIN_KEYS)
-    set_here = [key for key, value in patch.items() if value is not None and not key.startswith(tuple(_LISTS))]
-    if not isinstance(retained, list) or any(key not in retained for key in set_here):
+    set_fields = [key for key, value in patch.items() if value is not None and not key.startswith(tuple(_LIST_DIRECTIVES))]
+    if not isinstance(retained, list) or any(key not in retained for key in set_fields):
         raise bad_request("invalid patch format of retainKeys")
     return {key: value for key, value in result.items() if key in retained}
 
 
-def _merge_ordered_lists(result: Object, patch: Object, at: Field) -> None:
+def _merge_ordered_lists(result: Object, patch: Object, schema: Field) -> None:
     """Merge and reorder each list that has a $setElementOrder. The field-by-field merge then skips it."""
     for directive in [key for key in patch if key.startswith(ORDER_PREFIX)]:
         order = _as_list(patch.pop(directive))
         name = _list_name(directive, ORDER_PREFIX)
-        original, change = _as_list(result.get(name, [])), _as_list(patch.get(name, []))
-        known = definition(at.ref)
-        if known is not None and known.fields and name not in known.fields:
-            raise internal(f'unable to find api field in struct {at.ref.rpartition(".")[2]} for the json field "{name}"')
-        inner = _field_of(at, name)
-        _check_order(change, order, inner.merge_key)
+        original, patch_list = _as_list(result.get(name, [])), _as_list(patch.get(name, []))
+        struct = definition(schema.ref)
+        if struct is not None and struct.fields and name not in struct.fields:
+            raise internal(f'unable to find api field in struct {schema.ref.rpartition(".")[2]} for the json field "{name}"')
+        list_schema = _field_of(schema, name)
+        _check_order(patch_list, order, list_schema.merge_key)
         if name not in result and name not in patch:
             continue
-        if not original and not change:
+        if not original and not patch_list:
             raise internal("no elements in any of the given slices")
         if name not in patch:
             merged = original
         elif name not in result:
-            merged = _without_directives(change)[0]
+            merged = _without_directives(patch_list)[0]
         else:
-            merged = _merge_list(original, change, inner)
+            merged = _merge_list(original, patch_list, list_schema)
         patch.pop(name, None)
-        result[name] = _in_order(merged, order, _server_order(original, change, merged, inner.merge_key), inner.merge_key)
+        result[name] = _in_order(merged, order, _server_order(original, patch_list, merged, list_schema.merge_key), list_schema.merge_key)
 
 
 def _as_list(value: Any) -> list[Any]:
@@ -162,24 +162,24 @@ def _as_list(value: Any) -> list[Any]:
     return value
 
 
-def _server_order(original: list[Any], change: list[Any], merged: list[Any], merge_key: str) -> list[Any]:
+def _server_order(original: list[Any], patch_list: list[Any], merged: list[Any], merge_key: str) -> list[Any]:
     """The order of the live items that upstream sees after the merge.
 
     Upstream deletes in place and appends to the same slice, so each new item overwrites a deleted item's slot in the original list.
     """
     identity = _identity(merge_key)
-    gone = {identity(item) for item in change if isinstance(item, dict) and item.get(DIRECTIVE) == "delete"}
-    left = [item for item in original if identity(item) not in gone]
-    known = {identity(item) for item in original}
-    new = [item for item in merged if identity(item) not in known]
-    return left + new[: len(original) - len(left)]
+    deleted = {identity(item) for item in patch_list if isinstance(item, dict) and item.get(DIRECTIVE) == "delete"}
+    remaining = [item for item in original if identity(item) not in deleted]
+    existing = {identity(item) for item in original}
+    new = [item for item in merged if identity(item) not in existing]
+    return remaining + new[: len(original) - len(remaining)]
 
 
-def _check_order(change: Sequence[Any], order: Sequence[Any], merge_key: str) -> None:
+def _check_order(patch_list: Sequence[Any], order: Sequence[Any], merge_key: str) -> None:
     """The patch's items must appear in the $setElementOrder list, in the same order. An empty list imposes no order."""
-    if not order or not change:
+    if not order or not patch_list:
         return
-    kept = [item for item in change if not (isinstance(item, dict) and item.get(DIRECTIVE) == "delete")]
+    kept = [item for item in patch_list if not (isinstance(item, dict) and item.get(DIRECTIVE) == "delete")]
     position = 0
     for item in kept:
         is_directive = isinstance(item, dict) and DIRECTIVE in item
@@ -188,8 +188,8 @@ def _check_order(change: Sequence[Any], order: Sequence[Any], merge_key: str) ->
             is_found = _key_of(item, merge_key) == _key_of(order[position], merge_key)
             position += 1
         if not is_found:
-            shown = f"The order in patch list:\n{go_text(list(change))}\n doesn't match $setElementOrder list:\n{go_text(list(order))}\n"
-            raise internal(shown)
+            patch_text, order_text = go_text(list(patch_list)), go_text(list(order))
+            raise internal(f"The order in patch list:\n{patch_text}\n doesn't match $setElementOrder list:\n{order_text}\n")
 
 
 def _key_of(item: Any, merge_key: str) -> Any:
@@ -204,7 +204,7 @@ def _key_of(item: Any, merge_key: str) -> Any:
 
 
 def _identity(merge_key: str) -> Callable[[Any], Any]:
-    """What tells items of a list apart: the merge key of maps, scalars themselves."""
+    """Return a function that identifies a list item: a map by the value of its merge key, and a scalar by itself."""
     return lambda item: item.get(merge_key) if merge_key and isinstance(item, dict) else item
 
 
@@ -212,19 +212,19 @@ def _no_merge_key(item: Any, merge_key: str) -> ApiError:
     return internal(f"map: {go_text(item)} does not contain declared merge key: {merge_key}")
 
 
-def _merge_list(original: list[Any], patch: list[Any], at: Field, is_less: bool = False) -> list[Any]:
+def _merge_list(original: list[Any], patch: list[Any], schema: Field, is_deletion: bool = False) -> list[Any]:
     """Merge a list of maps by key or a list of scalars as a set; the patch's items come in the patch's order."""
     if not original and not patch:
         return original
     _check_types(original, patch)
     if not isinstance((patch or original)[0], dict):
-        if is_less:
+        if is_deletion:
             return [item for item in original if item not in patch]
         both = list(dict.fromkeys([*original, *patch]))
         return _in_order(both, patch, original, "")
-    kept, additions = _apply_item_directives(original, patch, at.merge_key)
-    merged = _merge_items(kept, additions, at)
-    return _in_order(merged, additions, kept, at.merge_key)
+    kept, additions = _apply_item_directives(original, patch, schema.merge_key)
+    merged = _merge_items(kept, additions, schema)
+    return _in_order(merged, additions, kept, schema.merge_key)
 
 
 def _type_of(item: Any) -> type:
@@ -233,7 +233,7 @@ def _type_of(item: Any) -> type:
 
 
 def _check_types(original: list[Any], patch: list[Any]) -> None:
-    """All items must be of one type, and no lists."""
+    """Raise ApiError unless all items have the same type, which must not be a list."""
     first, *others = (_type_of(item) for item in (*original, *patch))
     if first is list:
         raise unprocessable()
@@ -242,7 +242,7 @@ def _check_types(original: list[Any], patch: list[Any]) -> None:
 
 
 def _apply_item_directives(original: list[Any], patch: list[Any], merge_key: str) -> tuple[list[Any], list[Any]]:
-    """(original without deleted items, patch without directives); a replace empties the original."""
+    """Return (the original items that are not deleted, the patch items without ``$patch``). "replace" deletes them all."""
     additions: list[Any] = []
     replace = False
     for item in patch:
@@ -262,8 +262,8 @@ def _apply_item_directives(original: list[Any], patch: list[Any], merge_key: str
     return ([], additions) if replace else (original, additions)
 
 
-def _merge_items(original: list[Any], additions: list[Any], at: Field) -> list[Any]:
-    merge_key, item_type = at.merge_key, at.item or _ANY
+def _merge_items(original: list[Any], additions: list[Any], schema: Field) -> list[Any]:
+    merge_key, item_type = schema.merge_key, schema.item or _ANY
     result = list(original)
     positions = {old.get(merge_key): index for index, old in reversed(list(enumerate(result)))}
     for item in additions:
@@ -284,29 +284,31 @@ def _in_order(items: list[Any], order: Sequence[Any], server_order: Sequence[Any
     A live-only item precedes a patch item only if the live list had both, in that order.
     """
     identity = _identity(merge_key)
-    wanted = {identity(item): index for index, item in reversed(list(enumerate(order)))}
-    known = {identity(item): index for index, item in reversed(list(enumerate(server_order)))}
-    ours = sorted((item for item in items if identity(item) in wanted), key=lambda item: wanted[identity(item)])
-    theirs = _by_place([item for item in items if identity(item) not in wanted], lambda item: known.get(identity(item)))
-    woven: list[Any] = []
-    left = right = 0
-    while left < len(theirs) and right < len(ours):
-        mine, yours = known.get(identity(ours[right])), known.get(identity(theirs[left]))
-        if mine is not None and yours is not None and yours < mine:
-            woven.append(theirs[left])
-            left += 1
+    patch_positions = {identity(item): index for index, item in reversed(list(enumerate(order)))}
+    live_positions = {identity(item): index for index, item in reversed(list(enumerate(server_order)))}
+    patch_items = sorted((item for item in items if identity(item) in patch_positions), key=lambda item: patch_positions[identity(item)])
+    live_only = [item for item in items if identity(item) not in patch_positions]
+    live_only = _sort_by_position(live_only, lambda item: live_positions.get(identity(item)))
+    result: list[Any] = []
+    live_index = patch_index = 0
+    while live_index < len(live_only) and patch_index < len(patch_items):
+        patch_item_position = live_positions.get(identity(patch_items[patch_index]))
+        live_item_position = live_positions.get(identity(live_only[live_index]))
+        if patch_item_position is not None and live_item_position is not None and live_item_position < patch_item_position:
+            result.append(live_only[live_index])
+            live_index += 1
         else:
-            woven.append(ours[right])
-            right += 1
-    return woven + theirs[left:] + ours[right:]
+            result.append(patch_items[patch_index])
+            patch_index += 1
+    return result + live_only[live_index:] + patch_items[patch_index:]
 
 
-def _by_place(items: list[Any], place_of: Callable[[Any], int | None]) -> list[Any]:
+def _sort_by_position(items: list[Any], position_of: Callable[[Any], int | None]) -> list[Any]:
     """Sort by position with upstream's comparison, which is true whenever an item has no position. O(items) if already sorted."""
     result: list[Any] = []
     for item in items:
-        place, index = place_of(item), len(result)
-        while index and (place is None or (before := place_of(result[index - 1])) is None or place < before):
+        item_position, index = position_of(item), len(result)
+        while index and (item_position is None or (before := position_of(result[index - 1])) is None or item_position < before):
             index -= 1
         result.insert(index, item)
     return result
