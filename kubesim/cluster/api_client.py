@@ -1,4 +1,8 @@
-"""How ``Cluster`` reaches the API: it calls a local apiserver directly, and an HA control plane through its load balancer."""
+"""The synchronous API client that the methods of ``Cluster`` use.
+
+With a single-process control plane, the client is the ``ApiServer`` itself. With a highly available (HA) control plane, it is an
+``HAClient``, which sends requests through the load balancer of the simulated network.
+"""
 
 from collections.abc import Callable
 from typing import Any
@@ -18,11 +22,14 @@ from kubesim.kernel.time import MINUTE
 from kubesim.process import in_process, wait_until
 from kubesim.types import Object
 
-PATIENCE_NS = 5 * MINUTE
+REQUEST_TIMEOUT_NS = 5 * MINUTE
 
 
 class HAClient:
-    """The interface of ``ApiServer`` over the network. Requests take virtual time; ``peek`` reads the most current etcd member."""
+    """Offers the interface of ``ApiServer`` over the simulated network, so each request takes virtual time.
+
+    ``peek`` and ``peek_all`` send no request: they read the store of the most up-to-date etcd member directly.
+    """
 
     def __init__(
         self,
@@ -37,7 +44,7 @@ class HAClient:
         self.link = link
         self.audit = audit
         self.outside = outside
-        self.read_leases: Callable[[Object], Object] = lambda lease: lease  # adds the renewals that were skipped
+        self.read_leases: Callable[[Object], Object] = lambda lease: lease  # adds the renewals that an idle control plane has skipped
         self._built_in = Registry(KINDS)
         self._registry = registry
         self._store = store
@@ -48,23 +55,23 @@ class HAClient:
         return self._registry() or self._built_in
 
     def call(self, request: Request) -> Any:
-        """Send a request and run until its response arrives. Raises ApiError; 504 after five minutes."""
-        answers: list[Any] = []
-        self.link.send(request, answers.append)
-        self.wait(lambda: bool(answers))
-        if isinstance(answers[0], ApiError):
-            raise answers[0]
-        return answers[0]
+        """Send a request, run the simulation until the response arrives, and return it. Raises ApiError (504 after five minutes)."""
+        responses: list[Any] = []
+        self.link.send(request, responses.append)
+        self.wait(lambda: bool(responses))
+        if isinstance(responses[0], ApiError):
+            raise responses[0]
+        return responses[0]
 
     def wait(self, is_answered: Callable[[], bool]) -> None:
-        """Run until ``is_answered()`` is true. Raises ApiError 504 after five minutes."""
-        deadline_ns = self.kernel.now_ns + PATIENCE_NS
-        is_waiting = in_process(self.kernel)
-        if is_waiting:
-            wait_until(self.kernel, is_answered, PATIENCE_NS)
+        """Run the simulation until ``is_answered()`` is true. Raises ApiError 504 after five virtual minutes."""
+        deadline_ns = self.kernel.now_ns + REQUEST_TIMEOUT_NS
+        is_in_process = in_process(self.kernel)  # a spawned function cannot run the kernel; it blocks while the kernel runs
+        if is_in_process:
+            wait_until(self.kernel, is_answered, REQUEST_TIMEOUT_NS)
         while not is_answered():
             next_ns = self.kernel.next_time()
-            if is_waiting or not 0 <= next_ns <= deadline_ns:
+            if is_in_process or not 0 <= next_ns <= deadline_ns:
                 raise ApiError(504, "Timeout", "no apiserver has answered in five minutes")
             self.kernel.run_due(next_ns)
 
@@ -74,17 +81,17 @@ class HAClient:
         return obj
 
     def peek(self, resource: str, namespace: str, name: str) -> Object | None:
-        """An object as etcd has it, or None."""
-        found = self.registry.by_name.get(resource)
-        kv = None if found is None else self._store().get(found.key(namespace, name))
-        if found is None or kv is None:
+        """Return an object as it is stored in etcd, or None."""
+        descriptor = self.registry.by_name.get(resource)
+        kv = None if descriptor is None else self._store().get(descriptor.key(namespace, name))
+        if descriptor is None or kv is None:
             return None
-        return self.read_leases(as_read(found, kv)) if resource in STANDING else as_read(found, kv)
+        return self.read_leases(as_read(descriptor, kv)) if resource in STANDING else as_read(descriptor, kv)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
-        """All objects of a resource as etcd has them, in key order."""
-        found = self.registry.by_name.get(resource)
-        objects = [] if found is None else all_as_read(found, self._store().range(*found.range(namespace)).kvs)
+        """Return all objects of a resource as they are stored in etcd, in key order."""
+        descriptor = self.registry.by_name.get(resource)
+        objects = [] if descriptor is None else all_as_read(descriptor, self._store().range(*descriptor.range(namespace)).kvs)
         return list(map(self.read_leases, objects)) if resource in STANDING else objects
 
 

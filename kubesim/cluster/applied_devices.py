@@ -1,4 +1,4 @@
-"""Warn of the devices and claims in a manifest that will not act as they do in a real cluster."""
+"""Warnings of ``Cluster.apply`` about Dynamic Resource Allocation (DRA) objects that will not act as they do in a real cluster."""
 
 from collections.abc import Iterator, Sequence
 
@@ -11,16 +11,16 @@ from kubesim.cluster.workload_checks import TEMPLATES
 
 
 def device_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> Iterator[Problem]:
-    """Yield each warning once, for the first object that it applies to: a cluster has a slice for every node."""
-    found: dict[str, list[Decoded]] = {}
+    """Yield each distinct warning only once, for the first object concerned. Otherwise it could repeat for every node's ResourceSlice."""
+    objects_by_message: dict[str, list[Decoded]] = {}
     for each in objects:
-        for text in dict.fromkeys(_texts(apiserver, each)):
-            found.setdefault(text, []).append(each)
-    for text, (first, *others) in found.items():
+        for text in dict.fromkeys(_warning_messages(apiserver, each)):
+            objects_by_message.setdefault(text, []).append(each)
+    for text, (first, *others) in objects_by_message.items():
         yield first.item.warning(f"{text} (and {len(others):,} more like it)" if others else text)
 
 
-def _texts(apiserver: ApiClient, decoded: Decoded) -> Iterator[str]:
+def _warning_messages(apiserver: ApiClient, decoded: Decoded) -> Iterator[str]:
     resource, obj = decoded.key[0], decoded.object
     if resource in TEMPLATES:
         template = obj if resource == "pods" else value_at(obj, TEMPLATES[resource]) or {}

@@ -1,4 +1,4 @@
-"""Give the Nodes of a manifest their kubelets."""
+"""The steps of ``Cluster.apply`` that concern Nodes: fill in a default capacity, start a simulated kubelet, and update the capacity."""
 
 from collections.abc import Iterator, Sequence
 
@@ -13,17 +13,17 @@ from kubesim.kubelet.stages.definition import RESOURCE as STAGES
 from kubesim.types import Object
 from kubesim.workload import nodes
 
-AMOUNTS = ("capacity", "allocatable")
+CAPACITY_FIELDS = ("capacity", "allocatable")
 
 
 def stages_play_nodes(apiserver: ApiClient, objects: Sequence[Decoded]) -> bool:
-    """Whether the cluster or the manifest has a kwok Stage for Nodes, which then takes the place of their kubelets."""
+    """Return whether the cluster or the manifest has a kwok Stage for Nodes. If so, Stages update the Nodes and no kubelets start."""
     stages = [*apiserver.peek_all(STAGES), *(each.object for each in objects if each.key[0] == STAGES)]
     return any(value_at(stage, "spec.resourceRef.kind") == "Node" for stage in stages)
 
 
 def completed(apiserver: ApiClient, decoded: Decoded, warnings: list[Problem]) -> Decoded:
-    """Return a new Node with the default capacity that it would get in a nodes file."""
+    """Fill in the default capacity of a Node that does not exist yet. Return an existing Node's manifest unchanged."""
     if apiserver.peek(*decoded.key) is not None:
         return decoded
     warnings += nodes.not_ready_warnings([decoded.object])
@@ -34,7 +34,10 @@ def completed(apiserver: ApiClient, decoded: Decoded, warnings: list[Problem]) -
 def unknown_node_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> Iterator[Problem]:
     """Yield a warning for each workload whose Pods name a node that does not exist."""
     for each in objects:
-        name = each.key[0] in TEMPLATES and value_at(each.object, f"{TEMPLATES[each.key[0]]}.spec.nodeName")
+        resource = each.key[0]
+        if resource not in TEMPLATES:
+            continue
+        name = value_at(each.object, f"{TEMPLATES[resource]}.spec.nodeName")
         if name and apiserver.peek("nodes", "", name) is None:
             yield each.item.warning(f'nodeName: there is no node "{name}"; Pods bound to it are garbage collected')
 
@@ -42,15 +45,17 @@ def unknown_node_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> I
 def start(kubelets: Kubelets, node: Object) -> None:
     """Start the kubelet of a stored Node."""
     name = node["metadata"]["name"]
-    if name in kubelets.nodes:  # its Node was deleted
+    if name in kubelets.nodes:  # a kubelet is left over from a deleted Node of the same name
         kubelets.remove(name, delete_object=False)
     kubelets.add_node(node, is_stored=True)
 
 
 def resize(apiserver: ApiClient, wanted: Object, live: Object) -> Object:
-    """Write the capacity of an applied Node to its status, which a patch of the Node itself ignores; return the Node."""
+    """Write the applied capacity through the status subresource, since a patch of the Node itself ignores it. Return the Node."""
     given, status = wanted.get("status") or {}, live.get("status") or {}
-    changes = {key: {name: size for name, size in given.get(key, {}).items() if status.get(key, {}).get(name) != size} for key in AMOUNTS}
+    changes = {}
+    for key in CAPACITY_FIELDS:
+        changes[key] = {name: size for name, size in given.get(key, {}).items() if status.get(key, {}).get(name) != size}
     if not any(changes.values()):
         return live
     changes["allocatable"] = changes["capacity"] | changes["allocatable"]

@@ -1,4 +1,7 @@
-"""The built-in StorageClass gives way to a manifest's class of the same name, or to its default class."""
+"""Resolve conflicts between the StorageClasses of an applied manifest and the default StorageClass that kubesim creates in a new cluster.
+
+The manifest wins: its class may replace the built-in class of the same name, or become the default class in its place.
+"""
 
 from kubesim.api.meta import annotations_of
 from kubesim.apiserver.requests import delete, patch
@@ -9,25 +12,29 @@ from kubesim.cluster.three_way import LAST_APPLIED
 from kubesim.types import Object
 
 CLASSES = "storageclasses.storage.k8s.io"
-BUILT_IN = (CLASSES, "", STORAGE_CLASS)
+BUILT_IN_KEY = (CLASSES, "", STORAGE_CLASS)
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
-IMMUTABLE = ("provisioner", "parameters", "reclaimPolicy", "volumeBindingMode")
+IMMUTABLE_FIELDS = ("provisioner", "parameters", "reclaimPolicy", "volumeBindingMode")
 
 
 def replaces_built_in(apiserver: ApiClient, decoded: Decoded) -> bool:
-    """Whether an object has the built-in class's name and cannot be patched into it."""
-    live = _built_in(apiserver) if decoded.key == BUILT_IN else None
-    return live is not None and any(key in decoded.object and decoded.object[key] != live.get(key) for key in IMMUTABLE)
+    """Return whether an object has the name of the built-in class and differs from it in an immutable field."""
+    live = _built_in(apiserver) if decoded.key == BUILT_IN_KEY else None
+    return live is not None and any(key in decoded.object and decoded.object[key] != live.get(key) for key in IMMUTABLE_FIELDS)
 
 
 def give_way(apiserver: ApiClient, decoded: Decoded) -> None:
-    """Before a StorageClass is written: delete the built-in one, or make it no longer the default, if the two would collide."""
+    """Prepare for writing a StorageClass.
+
+    Delete the built-in class if the new one replaces it, or remove its default status if the new one is also marked as the default.
+    """
     if replaces_built_in(apiserver, decoded):
-        apiserver.call(delete(*BUILT_IN))
-    elif decoded.key != BUILT_IN and annotations_of(decoded.object).get(IS_DEFAULT) == "true" and _built_in(apiserver):
-        apiserver.call(patch(*BUILT_IN, {"metadata": {"annotations": {IS_DEFAULT: "false"}}}))
+        apiserver.call(delete(*BUILT_IN_KEY))
+    elif decoded.key != BUILT_IN_KEY and annotations_of(decoded.object).get(IS_DEFAULT) == "true" and _built_in(apiserver):
+        apiserver.call(patch(*BUILT_IN_KEY, {"metadata": {"annotations": {IS_DEFAULT: "false"}}}))
 
 
 def _built_in(apiserver: ApiClient) -> Object | None:
-    live = apiserver.peek(*BUILT_IN)
+    """Return the built-in class, or None if it was deleted, replaced or modified by an earlier apply."""
+    live = apiserver.peek(*BUILT_IN_KEY)
     return live if live is not None and live["provisioner"] == STORAGE_DRIVER and LAST_APPLIED not in annotations_of(live) else None

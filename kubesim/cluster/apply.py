@@ -1,4 +1,4 @@
-"""Apply a manifest: check all of it with dry runs, then create or patch its objects in install order.
+"""The implementation of ``Cluster.apply``: check a whole manifest with dry runs, then create or patch its objects in install order.
 
 Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and kustomize.
 """
@@ -29,13 +29,13 @@ __all__ = ["LAST_APPLIED", "Applier", "apply"]
 
 USER = "kubectl"
 RETRY_DELAYS_NS = tuple(MILLISECOND << step for step in range(12))
-# What admission reads when other objects are created.
-FOUNDATIONS = (
+# Resources that admission reads when other objects are created, so they must be written first.
+PREREQUISITE_RESOURCES = (
     "namespaces", "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io", "storageclasses.storage.k8s.io",
     "ingressclasses.networking.k8s.io", "serviceaccounts", "limitranges", "resourcequotas",
 )  # fmt: skip
-# These come first, and all other objects follow in the order of the manifest.
-INSTALL_ORDER = {resource: rank for rank, resource in enumerate((DEFINITIONS, *FOUNDATIONS, "nodes"))}
+# Maps a resource to its rank. Objects of all other resources come afterwards, in the order of the manifest.
+INSTALL_ORDER = {resource: rank for rank, resource in enumerate((DEFINITIONS, *PREREQUISITE_RESOURCES, "nodes"))}
 
 
 def apply(apiserver: ApiClient, manifest: Manifest) -> list[Object]:
@@ -54,7 +54,7 @@ class Applier:
 
     @retained()  # the writes reuse the defaulting, admission and validation of their dry runs
     def apply(self, manifest: Manifest, warnings: list[Problem]) -> list[Object]:
-        """Apply a manifest, adding to ``warnings``; return its objects as stored (read-only), in its order.
+        """Apply a manifest and append to ``warnings``. Return the stored objects (read-only) in the order of the manifest.
 
         Raises:
             ManifestError: With every problem. Nothing is written, unless an object is refused only because of another one in the
@@ -64,13 +64,16 @@ class Applier:
         definitions, objects = self._decode(manifest.items, warnings)
         kubelets = None if applied_nodes.stages_play_nodes(self._apiserver, objects) else self._kubelets
         if kubelets is not None:
-            objects = [applied_nodes.completed(self._apiserver, each, warnings) if each.key[0] == "nodes" else each for each in objects]
+            objects = [
+                applied_nodes.completed(self._apiserver, each, warnings) if each.key[0] == "nodes" else each for each in objects
+            ]
         requests = {each.position: self._request(each) for each in (*definitions, *objects)}
         self._dry_run(objects, requests, warnings)
         stored: dict[int, Object] = {}
         written: dict[Key, Decoded] = {}
         for each in _in_install_order([*definitions, *objects], self._apiserver.outside.functions):
-            if each.key[2] and each.key in written and written[each.key].object != each.object:
+            name = each.key[2]  # empty for an object with generateName
+            if name and each.key in written and written[each.key].object != each.object:
                 warnings.append(each.item.warning(f"also defined, differently, in {written[each.key].item.source}; the later one counts"))
             written[each.key] = each
             stored[each.position] = self._write(each, requests[each.position], kubelets)
@@ -80,15 +83,16 @@ class Applier:
         return [stored[position] for position in sorted(stored)]
 
     def _decode(self, items: Sequence[Item], warnings: list[Problem]) -> tuple[list[Decoded], list[Decoded]]:
-        """Return the CustomResourceDefinitions, checked, and the other objects, decoded with their help."""
+        """Return the validated CustomResourceDefinitions, and the other objects, which may be of the kinds that they define."""
         serve_offered(self._apiserver, [item.object for item in items])
-        defining = {position for position, item in enumerate(items) if item.object["kind"] == "CustomResourceDefinition"}
-        definitions = Decoder(self._apiserver, items).decode(sorted(defining), warnings)
+        crd_positions = {position for position, item in enumerate(items) if item.object["kind"] == "CustomResourceDefinition"}
+        definitions = Decoder(self._apiserver, items).decode(sorted(crd_positions), warnings)
         pending = self._dry_run(definitions, {each.position: self._request(each) for each in definitions}, warnings)
-        others = (position for position in range(len(items)) if position not in defining)
+        others = (position for position in range(len(items)) if position not in crd_positions)
         return definitions, Decoder(self._apiserver, items, pending).decode(others, warnings)
 
     def _request(self, decoded: Decoded) -> Request:
+        """Build the request that applies an object: a create if the object is new, otherwise a three-way patch."""
         live = self._apiserver.peek(*decoded.key) if decoded.key[2] else None
         kind, given = decoded.version.stored, decoded.version.given
         options = {"apiVersion": given.api_version} if kind.is_custom and given is not kind else {}
@@ -98,30 +102,33 @@ class Applier:
         return Request("patch", *decoded.key, body, options={**options, "patchType": "merge" if kind.is_custom else "strategic"}, user=USER)
 
     def _dry_run(self, objects: Sequence[Decoded], requests: dict[int, Request], warnings: list[Problem]) -> list[Object]:
-        """Return the results of the dry runs that can be made before anything is written. Raises ManifestError."""
-        foundations = {each.key for each in objects if each.key[0] in FOUNDATIONS}
+        """Dry-run the requests and return their results. Raises ManifestError.
+
+        An object that depends on another, still unwritten object of the manifest is only validated offline, and has no result.
+        """
+        prerequisites = {each.key for each in objects if each.key[0] in PREREQUISITE_RESOURCES}
         results: list[Object] = []
         problems: list[Problem] = []
         for each in objects:
             request = requests[each.position]
             try:
                 if each.version.is_pending:
-                    problems += _offline_problems(each) if request.verb == "create" else ()
+                    problems += _validate_offline(each) if request.verb == "create" else ()
                 elif applied_storage.replaces_built_in(self._apiserver, each):
-                    problems += _offline_problems(each)
+                    problems += _validate_offline(each)
                 else:
-                    results.append(self._try(each, request, warnings))
+                    results.append(self._dry_run_object(each, request, warnings))
             except ApiError as error:
                 request.options = {**request.options, "warnings": []}  # the write collects those that the dry run did not reach
-                may_pass_later = request.verb == "create" and _depends_on(error, each, foundations)
-                problems += _offline_problems(each) if may_pass_later else _problems(each.item, error)
+                may_pass_later = request.verb == "create" and _may_pass_later(error, each, prerequisites)
+                problems += _validate_offline(each) if may_pass_later else _problems_from_error(each.item, error)
             if len(problems) >= PROBLEMS_MAX:
                 break
         if problems:
             raise ManifestError(problems)
         return results
 
-    def _try(self, decoded: Decoded, request: Request, warnings: list[Problem]) -> Object:
+    def _dry_run_object(self, decoded: Decoded, request: Request, warnings: list[Problem]) -> Object:
         texts: list[str] = []
         options = {**request.options, "dryRun": True, "warnings": texts}
         result: Object = self._apiserver.call(Request(request.verb, *decoded.key, request.obj, options=options, user=USER))
@@ -129,13 +136,13 @@ class Applier:
         return result
 
     def _send(self, decoded: Decoded, request: Request) -> Object:
-        """Send a write, and again while it fails only because of its timing."""
+        """Send a write. Retry with back-off while admission waits for a controller, or if the object turns out to exist already."""
         kernel = self._apiserver.kernel
         for delay_ns in RETRY_DELAYS_NS:
             try:
                 return self._call(request)
             except ApiError as error:
-                if _is_early(error):
+                if _awaits_controller(error):
                     sleep(kernel, delay_ns)
                 elif error.reason != "AlreadyExists":  # the response to a create was lost, or a controller was faster
                     raise
@@ -149,7 +156,7 @@ class Applier:
         live = self._apiserver.peek(*decoded.key) if name else None
         if live is not None or request.verb == "patch":  # an earlier object of the manifest may have changed it
             request = self._request(decoded)
-        served = self._apiserver.registry.by_name.get(name)
+        served = self._apiserver.registry.by_name.get(name)  # for a CustomResourceDefinition: its resource before this write
         try:
             stored = self._send(decoded, request)
             if resource == DEFINITIONS and (live is None or live["spec"] != stored["spec"]):
@@ -159,17 +166,19 @@ class Applier:
             if resource == "nodes" and kubelets is not None and (live is None or name not in kubelets.nodes):
                 applied_nodes.start(kubelets, stored)
         except ApiError as error:
-            raise ManifestError(_problems(decoded.item, error)) from error
+            raise ManifestError(_problems_from_error(decoded.item, error)) from error
         self._last_applied.record(decoded.object, stored)
         return stored
 
 
 def _in_install_order(objects: Sequence[Decoded], functions: Callables) -> list[Decoded]:
-    """Sort by ``INSTALL_ORDER``. A webhook comes last if the manifest brings its backend, without which calls to it fail."""
-    services = {each.key[1:] for each in objects if each.key[0] == "services"}
+    """Sort by ``INSTALL_ORDER``. A webhook configuration comes last if its Service is in the manifest; calls would fail until then."""
+    services = {each.key[1:] for each in objects if each.key[0] == "services"}  # (namespace, name)
 
     def rank(decoded: Decoded) -> int:
-        for hook in decoded.object.get("webhooks", ()) if decoded.key[0] in (MUTATING_HOOKS, VALIDATING_HOOKS) else ():
+        is_webhook_configuration = decoded.key[0] in (MUTATING_HOOKS, VALIDATING_HOOKS)
+        hooks = decoded.object.get("webhooks", ()) if is_webhook_configuration else ()
+        for hook in hooks:
             call = posted(hook["clientConfig"], {}, 0)
             if call.service is not None and call.service[:2] in services and not functions.knows(call):
                 return len(INSTALL_ORDER) + 1
@@ -178,30 +187,31 @@ def _in_install_order(objects: Sequence[Decoded], functions: Callables) -> list[
     return sorted(objects, key=rank)
 
 
-def _is_early(error: ApiError) -> bool:
-    """Whether admission waits for a controller to see a new namespace or quota."""
+def _awaits_controller(error: ApiError) -> bool:
+    """Return whether admission failed only because a controller has not yet processed a new Namespace or ResourceQuota."""
     return 'serviceaccount "default" not found' in error.message or "status unknown for quota" in error.message
 
 
-def _depends_on(error: ApiError, decoded: Decoded, foundations: set[Key]) -> bool:
-    """Whether a refusal may go away once the manifest's namespaces, classes and accounts exist."""
+def _may_pass_later(error: ApiError, decoded: Decoded, prerequisites: set[Key]) -> bool:
+    """Return whether a rejected create may succeed once the manifest's Namespaces, classes and ServiceAccounts exist."""
     if error.code == 404:
-        return ("namespaces", "", decoded.key[1]) in foundations
-    return error.code == 403 and (bool(foundations) or _is_early(error))
+        return ("namespaces", "", decoded.key[1]) in prerequisites
+    return error.code == 403 and (bool(prerequisites) or _awaits_controller(error))
 
 
-def _offline_problems(decoded: Decoded) -> list[Problem]:
-    """Validate a new object by itself, where a dry run needs objects that do not exist yet."""
+def _validate_offline(decoded: Decoded) -> list[Problem]:
+    """Validate a new object without the apiserver. This replaces a dry run that needs objects that do not exist yet."""
     kind, (_, namespace, name) = decoded.version.stored, decoded.key
     if kind.in_version is not None and decoded.version.given is not kind:
         kind = kind.in_version(decoded.version.given.api_version) or kind
     metadata = decoded.object["metadata"]
+    # A generated name is at most 58 characters of the prefix, followed by five random ones.
     metadata = {**metadata, "namespace": namespace, "name": name or metadata["generateName"][:58] + "00000", "uid": "dry-run"}
     errors = create_errors(kind, kind.prepare_create(kind.default({**decoded.object, "metadata": metadata})))
     return [decoded.item.problem(error.field, error.message) for error in errors]
 
 
-def _problems(item: Item, error: ApiError) -> list[Problem]:
+def _problems_from_error(item: Item, error: ApiError) -> list[Problem]:
     causes = error.details.get("causes") or ()
     if error.reason == "Invalid" and causes:
         return [item.problem(cause.get("field", ""), cause.get("message", error.message)) for cause in causes]

@@ -1,6 +1,7 @@
-"""Build a control plane in one process: kernel, etcd, apiserver, then the components that watch it.
+"""Build and start the components of a ``Cluster``: the kernel (the discrete-event loop), etcd, the apiserver, and then its clients.
 
-Each component has its own API client, so audit, trace and timeline name the actor of every write.
+This module also defines the default, single-process control plane; the multi-host one is in ``ha.py``. Each component has a separate API
+client, called a link, so that the audit hook, the trace and the timeline can name the author of every write.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -38,7 +39,8 @@ STORAGE_CLASS, STORAGE_DRIVER = "standard", "csi.kubesim.dev"
 class LocalControlPlane:
     """A ``ControlPlane`` in one process, without a network or Raft.
 
-    A crashed component is disconnected for good and replaced. An apiserver or etcd outage pauses every client, since all of them retry.
+    A crashed component is disconnected permanently, and a new instance replaces it on restart. An apiserver or etcd outage is modelled by
+    pausing every client, because real clients retry until the outage ends.
     """
 
     kernel: Kernel
@@ -52,7 +54,7 @@ class LocalControlPlane:
     hosts: None = None
     is_serving: bool = True
     usage: KubeletUsage = field(init=False)
-    _holds: Holds = field(default_factory=Holds)
+    _active_faults: Holds = field(default_factory=Holds)  # keyed by (CRASHED or PAUSED, component)
     _down: list[str] = field(default_factory=list)  # crashed components that have not restarted yet
 
     def __post_init__(self) -> None:
@@ -71,11 +73,11 @@ class LocalControlPlane:
 
     @property
     def is_settled(self) -> bool:
-        """Whether only background timers are left."""
+        """Whether the cluster is idle, which means that only background timers are pending."""
         return self.kernel.quiet
 
     def via(self) -> str:
-        """Requests take no network hops."""
+        """Return the route of a request, for display. It has no network hops here."""
         return "apiserver → etcd"
 
     def wait(self, is_answered: Callable[[], bool]) -> None:
@@ -89,8 +91,8 @@ class LocalControlPlane:
         """Kill a component; return the function that restarts it."""
         if component in SERVERS:
             return self.pause(component, host)
-        self._kill(component)  # also if it has crashed before: the known-bug scenarios start their own replacement
-        return self._holds.hold((CRASHED, component), lambda: None, self._apply_holds)
+        self._kill(component)  # even if it is already down, because the self-test scenarios start a replacement themselves
+        return self._active_faults.hold((CRASHED, component), lambda: None, self._sync_with_faults)
 
     def _kill(self, component: str) -> None:
         for link in self.links:
@@ -113,25 +115,28 @@ class LocalControlPlane:
             self.scheduler = start_scheduler(self.config, self.kernel, self.apiserver, self.links)
 
     def pause(self, component: str, host: str) -> End:
-        """Hold a component's requests and watch events; return the function that releases them."""
-        return self._holds.hold((PAUSED, component), self._apply_holds, self._apply_holds)
+        """Suspend a component's requests and watch events; return the function that resumes them."""
+        return self._active_faults.hold((PAUSED, component), self._sync_with_faults, self._sync_with_faults)
 
     def _is_paused(self, user: str) -> bool:
-        return any((PAUSED, component) in self._holds for component in (*SERVERS, user))
+        return any((PAUSED, component) in self._active_faults for component in (*SERVERS, user))
 
-    def _apply_holds(self) -> None:
-        """Pause and resume the clients. A crashed component restarts once it is neither crashed nor paused."""
+    def _sync_with_faults(self) -> None:
+        """Pause or resume each client to match the active faults, and restart crashed components whose faults have ended."""
         for link in [link for link in self.links if not link.is_cut]:
             if self._is_paused(link.user):
                 link.pause()
             elif link.is_halted:
                 link.resume()
         for component in list(self._down):
-            if (CRASHED, component) not in self._holds and not self._is_paused(component):
+            if (CRASHED, component) not in self._active_faults and not self._is_paused(component):
                 self._restart(component)
 
     def link(self, user: str) -> DirectLink:
-        """Create an API client for the named user. It is paused during an outage, except kube-proxy's, which only starts late."""
+        """Create an API client for the named user. During an outage the client starts paused.
+
+        kube-proxy is exempt: it stands for a component that has run all along, and is merely created on first use.
+        """
         link = link_of(self.config, self.kernel, self.apiserver, user, self.links)
         if user != "kube-proxy" and self._is_paused(user):
             link.pause()
@@ -216,14 +221,14 @@ def start_controllers(
     chosen: Callable[[str], bool] | None = None,
     links: list[DirectLink] | None = None,
 ) -> ControllerManager:
-    """Start the ``chosen`` controllers. By default, leave out those whose writes only external clients read."""
+    """Start the controllers whose name ``chosen`` accepts. By default, leave out those whose writes only external clients read."""
     controllers = [each for each in all_controllers(chosen is not None, for_cloud=True) if chosen is None or chosen(each.name)]
     if config.snapshot:
         controllers = restore.adapt_controllers(config.snapshot, controllers)
     manager = ControllerManager(kernel, link_of(config, kernel, apiserver, CONTROLLER_MANAGER, links), controllers)
     apiserver.fields.managers.update(dict.fromkeys((controller.name for controller in controllers), CONTROLLER_MANAGER))
     manager.start()
-    if config.snapshot and not kernel.dispatched_count:  # after a crash it may have missed changes
+    if config.snapshot and not kernel.dispatched_count:  # only at first start: after a crash it must catch up on changes
         restore.hold(config.snapshot, manager)
     return manager
 

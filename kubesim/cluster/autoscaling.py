@@ -1,4 +1,4 @@
-"""A cluster's node autoscaler: start it, and ask it for reasons."""
+"""Connect a node autoscaler (Cluster Autoscaler or Karpenter) to a ``Cluster``: start it, and explain and summarize its decisions."""
 
 from typing import TYPE_CHECKING
 
@@ -16,36 +16,38 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.autoscaler.base import Autoscaler
 
-SUGGESTION = "autoscaler"  # the source of the warning
-AUTOSCALER_SIGNS = {  # in the keys of a node's labels, annotations and taints, or in the name of a Pod or ConfigMap
+SUGGESTION = "autoscaler"  # the ``Problem.source`` of warnings that suggest simulating an autoscaler
+# Substrings that reveal an autoscaler in the keys of a Node's labels, annotations and taints, or in the name of a Pod or ConfigMap.
+AUTOSCALER_SIGNS = {
     "karpenter": ("karpenter",),
     "cluster-autoscaler": ("cluster-autoscaler", "ClusterAutoscaler", "k8s.io/autoscaler"),
 }
 
 
-def start_autoscaler(config: ClusterConfig, parts: ControlPlane, objects: ObjectsOf, warnings: list[Problem]) -> "Autoscaler | None":
+def start_autoscaler(config: ClusterConfig, plane: ControlPlane, objects: ObjectsOf, warnings: list[Problem]) -> "Autoscaler | None":
     """Start the autoscaler of a configuration, if it has one. Raises ValueError for a pool without a size."""
     settings = config.autoscaler
     if settings is None:
         return None
-    from kubesim.autoscaler import component  # most clusters have none
+    from kubesim.autoscaler import component  # imported late, because most clusters have no autoscaler
 
     if settings.name == KARPENTER:
-        _define_kinds(parts)
-    link, absent = parts.link(settings.name), config.snapshot.absent_owners if config.snapshot else ()
-    return component.start_autoscaler(settings, link, parts.kubelets, objects, warnings, config.scheduler, config.scheduler_plugins, absent)
+        _install_karpenter_crds(plane)
+    link = plane.link(settings.name)
+    absent = config.snapshot.absent_owners if config.snapshot else ()  # uids of owners that the dump lacks
+    return component.start_autoscaler(settings, link, plane.kubelets, objects, warnings, config.scheduler, config.scheduler_plugins, absent)
 
 
-def _define_kinds(parts: ControlPlane) -> None:
-    """Serve Karpenter's kinds, as its installation does. Its real definitions may replace these."""
-    for own in karpenter.DEFINITIONS:
-        if parts.apiserver.peek(DEFINITIONS, "", name_of(own)) is None:
-            parts.apiserver.call(create(DEFINITIONS, "", own))
-            await_served(parts.apiserver, name_of(own), None)
+def _install_karpenter_crds(plane: ControlPlane) -> None:
+    """Install kubesim's CustomResourceDefinitions for Karpenter, unless they exist. The user may apply the real ones later."""
+    for definition in karpenter.DEFINITIONS:
+        if plane.apiserver.peek(DEFINITIONS, "", name_of(definition)) is None:
+            plane.apiserver.call(create(DEFINITIONS, "", definition))
+            await_served(plane.apiserver, name_of(definition), None)
 
 
 def suggestions(objects: ObjectsOf) -> list[str]:
-    """A sentence for each node autoscaler that a cluster's objects show."""
+    """Return a message for each node autoscaler that seems to be installed, judging by the cluster's objects."""
     words = {name_of(obj) for resource in ("pods", "configmaps") for obj in objects(resource)}
     for node in objects("nodes"):
         words.update(labels_of(node), annotations_of(node), (taint["key"] for taint in node["spec"].get("taints", ())))
@@ -55,7 +57,7 @@ def suggestions(objects: ObjectsOf) -> list[str]:
 
 
 def autoscaler_summary(autoscaler: "Autoscaler | None") -> Object:
-    """The key ``autoscaler`` of a cluster's summary, if it has one."""
+    """Return the ``autoscaler`` entry of ``Cluster.summary()``, or an empty dict if there is no autoscaler."""
     if autoscaler is None:
         return {}
     from kubesim.autoscaler.summary import summarize
@@ -64,15 +66,21 @@ def autoscaler_summary(autoscaler: "Autoscaler | None") -> Object:
 
 
 def why_stays(autoscaler: "Autoscaler | None", node: str) -> Object:
-    """Why a node is still there, or when and why it was removed. Raises ValueError for an unknown node, or without an autoscaler."""
+    """Explain why the autoscaler keeps a node, or when and why it removed it. Raises ValueError for an unknown node or no autoscaler."""
     if autoscaler is None:
         raise ValueError(f"only an autoscaler removes nodes; give one (--autoscaler, or autoscaler= in Python) to ask why {node} stays")
-    stay = autoscaler.why_stays(node)
-    answer = {"node": node, "autoscaler": autoscaler.name, "reason": stay.reason, "message": stay.message, "setting": stay.setting}
-    return answer | {"launch": autoscaler.why_launched(node)}
+    retention = autoscaler.why_stays(node)
+    explanation = {
+        "node": node,
+        "autoscaler": autoscaler.name,
+        "reason": retention.reason,
+        "message": retention.message,
+        "setting": retention.setting,
+    }
+    return explanation | {"launch": autoscaler.why_launched(node)}
 
 
 def why_no_node(autoscaler: "Autoscaler | None", pod: Object) -> Object:
-    """The key ``autoscaler`` of a Pod's explanation; nothing unless the Pod waits for a node."""
+    """Return the ``autoscaler`` entry of ``Cluster.explain()`` for a Pod that waits for a node, or an empty dict for other Pods."""
     message = autoscaler.explain_pod(uid_of(pod)) if autoscaler else ""
     return {"autoscaler": message} if message else {}

@@ -1,7 +1,8 @@
-"""User callbacks: timed actions and watches.
+"""Run the user callbacks registered with ``Cluster.at``, ``Cluster.every`` and ``Cluster.watch``.
 
-A callback runs between two instants of the simulation, outside the kernel's dispatch loop, so it may use the whole ``Cluster`` API,
-including calls that let time pass. A watch listens to the audit hook and schedules nothing, so it does not change the history.
+When a callback is due, the kernel (the simulation's event loop) stops and the callback runs outside of it. A callback may therefore use the
+whole ``Cluster`` API, including calls that advance time. A watch only listens to the apiserver's audit hook and schedules no events, so it
+does not change the simulation's history.
 """
 
 from collections import deque
@@ -40,25 +41,30 @@ class Handle:
 
 
 class Callbacks:
-    """The callbacks of one cluster, by number. ``inline`` runs them inside the kernel's event, for a kernel that a server drives."""
+    """The callbacks of one cluster, each identified by a number.
+
+    If a server drives the kernel, the kernel cannot be stopped for callbacks. In that case ``inline`` is the cluster to pass to them, and
+    they run inside a kernel event.
+    """
 
     def __init__(self, kernel: Kernel, audit: list[Any], inline: Any = None) -> None:
         self._kernel = kernel
         self._audit = audit
-        self._inline = inline
-        self._count = 0
-        self._timers: dict[int, int] = {}
-        self._watches: dict[int, Callable[..., None]] = {}
+        self._inline_cluster = inline
+        self._last_number = 0
+        self._timers: dict[int, int] = {}  # callback number -> the kernel's timer id
+        self._watches: dict[int, Callable[..., None]] = {}  # callback number -> its audit hook
         self._running: set[int] = set()
-        self._interrupts = False
+        self._is_driving = False  # whether ``drive`` is running the kernel, which must then stop for each callback
         self.functions: dict[int, Callable[[Any], object]] = {}
+        # Calls to make, as (callback number, watch event). The event is None for a timer.
         self.due: deque[tuple[int, tuple[EventType, Object] | None]] = deque()
 
     def _register(self, function: Callable[[Any], object]) -> int:
         check_plain("the callback", function)
-        self._count += 1
-        self.functions[self._count] = function
-        return self._count
+        self._last_number += 1
+        self.functions[self._last_number] = function
+        return self._last_number
 
     def add_timer(self, time_ns: int, period_ns: int, action: Callable[[Any], object]) -> int:
         """Run ``action`` at a time, and then every ``period_ns`` unless that is 0."""
@@ -80,17 +86,17 @@ class Callbacks:
     def add_watch(self, resource: str, matches: Callable[[Object], bool], present: list[Object], function: Callable[[Any], object]) -> int:
         """Call ``function`` for each later change of the matching objects; ``present`` are the resource's objects now."""
         number = self._register(function)
-        known = {key_of(obj) for obj in present if matches(obj)}
+        matching_keys = {key_of(obj) for obj in present if matches(obj)}
 
         def on_write(time_ns: int, request: Request, obj: Object, revision: int) -> None:
             if request.resource != resource:
                 return
             key = key_of(obj)
             if not is_removal(request, obj, revision) and matches(obj):
-                self._enqueue(number, ("MODIFIED" if key in known else "ADDED", obj))
-                known.add(key)
-            elif key in known:
-                known.remove(key)
+                self._enqueue(number, ("MODIFIED" if key in matching_keys else "ADDED", obj))
+                matching_keys.add(key)
+            elif key in matching_keys:
+                matching_keys.remove(key)
                 self._enqueue(number, ("DELETED", obj))
 
         self._watches[number] = on_write
@@ -112,23 +118,23 @@ class Callbacks:
 
     def _enqueue(self, number: int, event: tuple[EventType, Object] | None) -> None:
         self.due.append((number, event))
-        if self._interrupts:
+        if self._is_driving:
             self._kernel.stop()
-        elif self._inline is not None:
-            self._kernel.soon(self._deliver, self._inline)
+        elif self._inline_cluster is not None:
+            self._kernel.soon(self._deliver, self._inline_cluster)
 
     def drive(self, cluster: Any, run: Callable[[], str]) -> str:
-        """Call ``run``, which drives the kernel, again after each batch of callbacks; return its last result."""
+        """Call ``run``, which runs the kernel until a callback is due; run the callbacks, and repeat. Return the last result of ``run``."""
         while True:
             self._deliver(cluster)
-            self._interrupts = True
+            self._is_driving = True
             try:
                 reason = run()
             finally:
-                self._interrupts = False
+                self._is_driving = False
             if not self.due:
                 return reason
-            self._kernel.drain(self._kernel.now_ns)  # finish the instant, as a run without callbacks would
+            self._kernel.drain(self._kernel.now_ns)  # run the other events of this timestamp, as a run without callbacks would
 
     def _deliver(self, cluster: Any) -> None:
         while self.due:
@@ -136,7 +142,7 @@ class Callbacks:
             function = self.functions.get(number)
             if function is None:
                 continue
-            if event is None and number not in self._timers:
+            if event is None and number not in self._timers:  # a one-shot timer has fired
                 del self.functions[number]
             token = CALLER.set(cluster)
             self._running.add(number)

@@ -1,7 +1,10 @@
-"""``Cluster``: a Kubernetes cluster in one process and in virtual time.
+"""``Cluster``, the main entry point of kubesim: a Kubernetes cluster that runs in one process and in virtual time.
 
-Objects go in and come out as plain dicts. Arguments are copied and results belong to the caller; only ``objects`` shares
-the store's. Time passes only in the ``run_*`` methods, in ``drain``, and in requests to a multi-host control plane.
+Objects go in and come out as plain dicts. Arguments and results are copied, except that ``objects`` returns the stored objects themselves.
+Time passes only in the ``run_*`` methods, in ``drain``, and in requests to a multi-host control plane.
+
+``Cluster.parts`` holds the running components, and ``Cluster.kernel`` is the discrete-event loop with the virtual clock. Methods marked
+``@recorded`` are logged in a journal, so that ``fork`` can replay them.
 """
 
 import weakref
@@ -70,10 +73,10 @@ if TYPE_CHECKING:
 
 USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
-RESTORE_NS_MAX = 100 * MILLISECOND  # for the components to read a dump; a saved cluster is left exactly as it was
+RESTORE_NS_MAX = 100 * MILLISECOND  # time for the components to read a dump; none passes when a saved cluster is loaded
 DELETE_OPTIONS = tuple(DeleteOptions.__annotations__)
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
-REJECTIONS_MAX_BESIDE = 30_000  # the same while waiting for a condition, which may come true beside the loop
+REJECTIONS_MAX_FOR_CONDITION = 30_000  # the limit in run_until, whose condition may become true despite such a rejection loop
 Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
 Predicate = Callable[["Cluster"], bool]
 Waits = list[Wait]
@@ -185,10 +188,11 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         options = {**given_options(locals()), **renamed}
         self.config = configure(**options) if config is None else config
         self.warnings: list[Problem] = list(self.config.all_warnings())
-        if config is not None and (ignored := [name for name in options if name != "seed" or seed != config.seed]):
+        ignored = [] if config is None else [name for name in options if name != "seed" or seed != config.seed]
+        if ignored:
             self.warnings.append(Problem("config", f"it replaces the other arguments, so {', '.join(ignored)} has no effect"))
         self._closed = False
-        self._clock_reads = 0
+        self._clock_reads = 0  # lets run_until detect a condition that depends on the time
         self.metrics = Metrics()
         self._timeline = Timeline(self.config.timeline_entries_max)
         audit: list[Audit] = [self.metrics]
@@ -211,13 +215,13 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
             self.journal.abandon("a server runs it")
         elif self.config.snapshot is None:
             self._settle(BOOT_NS_MAX + self.kernel.now_ns, None)
-        elif not self.config.snapshot.revision:
+        elif not self.config.snapshot.revision:  # a dump of a real cluster, rather than a saved cluster
             self._settle(RESTORE_NS_MAX + self.kernel.now_ns, None)
         self.start_ns = self.kernel.now_ns
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
             self.apiserver.audit.append(self.recorder)
-            _ = self._replicas  # starts counting
+            _ = self._replicas  # the first access starts counting replicas
         self.autoscaler = start_autoscaler(self.config, self.parts, self.objects, self.warnings)
 
     def __repr__(self) -> str:
@@ -267,21 +271,24 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
     def get(self, kind: str, name: str, namespace: str = "default") -> Object:
         """Return a copy of an object. Raises ApiError 404."""
         resource = resource_of(self.apiserver, kind)
-        if self._is_stored(resource.name):
+        if self._can_read_store(resource.name):
             return copy(stored_object(self.apiserver, resource, *self._intern([namespace, name])))
         return self._call("get", kind, namespace, name)
 
     def list(self, kind: str, namespace: str = "", label_selector: str = "") -> list[Object]:
         """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names."""
         resource = resource_of(self.apiserver, kind)
-        if self._is_stored(resource.name):
+        if self._can_read_store(resource.name):
             return copy(stored_objects(self.apiserver, resource, *self._intern([namespace, label_selector])))
         options = {"labelSelector": label_selector} if label_selector else {}
         items: list[Object] = self._call("list", kind, namespace, options=options)["items"]
         return items
 
-    def _is_stored(self, resource: str) -> bool:
-        """Whether a read can go to the store. It is a request for an aggregated API, in an outage, and in a spawned function."""
+    def _can_read_store(self, resource: str) -> bool:
+        """Return whether a read may bypass the apiserver and go directly to the store.
+
+        A real request is needed for an aggregated API, during an outage, and in a function started with ``spawn``.
+        """
         is_spawned = spawned.calling_process(self.supervisor) is not None
         return resource in self.apiserver.registry.by_name and self.parts.is_serving and not is_spawned
 
@@ -340,7 +347,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
     @cached_property
     def network(self) -> "Networking":
         """The Pod network: ``links`` between nodes, kube-proxy rules (``proxies``) and DNS (``resolve``). Started on first use."""
-        from kubesim.cluster.networking import Networking  # most runs never ask
+        from kubesim.cluster.networking import Networking  # imported late, because most runs do not use it
 
         start = partial(Networking, self.parts, self.config.proxy_mode, self._links)
         network: Networking = self.journal.record(attrgetter("network"), start)
@@ -387,6 +394,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         return self.parts.is_settled and self.supervisor.is_idle
 
     def _settle(self, until_ns: int, progress: Callable[[], object] | None) -> None:
+        """Run until the control plane is idle, but no longer than ``until_ns``."""
         if self.parts.hosts is None:  # without a network the event queue alone decides, which is cheaper than a predicate
             self._drive(until_ns, progress, until_quiet=True)
         else:
@@ -402,7 +410,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         Raises:
             ValueError: The duration is invalid, negative or too long.
         """
-        until_ns = self._after("duration", duration)
+        until_ns = self._deadline_ns("duration", duration)
         if until_ns < self.kernel.now_ns + read_duration(duration, unit_ns=1):
             raise ValueError(f"the duration is too long; a cluster runs for at most {YEARS_MAX} years of virtual time")
         self._drive(until_ns, progress)
@@ -418,7 +426,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
             NotConverged: ``timeout`` of virtual time has passed.
             ValueError: The string is not a condition.
         """
-        test = self._test(condition) if isinstance(condition, str) else _checked(condition)
+        test = self._compile_condition(condition) if isinstance(condition, str) else _checked_predicate(condition)
         what = condition if isinstance(condition, str) else "the condition"
         clock_reads = None if isinstance(condition, str) else lambda: self._clock_reads
 
@@ -427,10 +435,11 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
                 progress()
             return self._drive(until_ns, progress, predicate=predicate) == virtual.STOPPED
 
-        with self.parts.kubelets.rejections.limited(REJECTIONS_MAX_BESIDE):
-            is_reached = polling.run_until(self.parts, drive, partial(test, self), self._after("timeout", timeout), clock_reads)
+        with self.parts.kubelets.rejections.limited(REJECTIONS_MAX_FOR_CONDITION):
+            is_reached = polling.run_until(self.parts, drive, partial(test, self), self._deadline_ns("timeout", timeout), clock_reads)
         if not is_reached:
-            raise self._not_reached(what, timeout, self._test(condition, state_hint)(self) if isinstance(condition, str) else "")
+            hint = self._compile_condition(condition, state_hint)(self) if isinstance(condition, str) else ""
+            raise self._timeout_error(what, timeout, hint)
         return self
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
@@ -440,22 +449,28 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
             NotConverged: ``timeout`` of virtual time has passed, a kubelet rejects a controller's Pods without end, or an autoscaler
                 launches and removes nodes without end.
         """
-        until_ns = self._after("timeout", timeout)
+        until_ns = self._deadline_ns("timeout", timeout)
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX):
             self.supervisor.settle(until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._settle(until_ns, progress))
         if not self.converged:
-            raise self._not_reached("convergence", timeout)
+            raise self._timeout_error("convergence", timeout)
         if self.autoscaler is not None and self.autoscaler.history.diagnosis:
             raise NotConverged(self.autoscaler.history.diagnosis, self.waits())
         return self
 
-    def _after(self, field: str, duration: Duration) -> int:
+    def _deadline_ns(self, field: str, duration: Duration) -> int:
+        """Return the time at which ``duration`` ends, capped at the cluster's lifetime. ``field`` names the argument in messages."""
         until_ns = min(self.kernel.now_ns + duration_ns(field, duration), self.start_ns + RUN_NS_MAX)
-        if (warning := unit_warning(field, duration)) and all(each.source != field for each in self.warnings):
+        warning = unit_warning(field, duration)
+        if warning and all(each.source != field for each in self.warnings):
             self.warnings.append(warning)
         return until_ns
 
     def _drive(self, until_ns: int, progress: Callable[[], object] | None, **how: Any) -> str:
+        """Run the simulation, with the user's controllers and callbacks, until ``until_ns``. Return the reason why the run stopped.
+
+        ``how`` may hold an earlier stop condition: a ``predicate``, or ``until_idle=True``.
+        """
         if self._closed:
             raise RuntimeError("the cluster is closed; run it inside its with block")
         if in_process(self.kernel):
@@ -467,23 +482,25 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
 
     def _run(self, until_ns: int, predicate: Callable[[], bool] | None, **how: Any) -> str:
         def run() -> str:
-            reason = virtual.run(self.kernel, max(until_ns, self.kernel.now_ns), predicate, **how)  # a callback may pass until_ns
+            reason = virtual.run(self.kernel, max(until_ns, self.kernel.now_ns), predicate, **how)  # callbacks may overrun until_ns
             if diagnosis := self.parts.kubelets.rejections.diagnosis:
                 raise NotConverged(diagnosis, self.waits())
             return reason
 
         return self.callbacks.drive(self, run)
 
-    def _not_reached(self, what: str, timeout: Duration, hint: str = "") -> NotConverged:
+    def _timeout_error(self, what: str, timeout: Duration, hint: str = "") -> NotConverged:
         span = format_duration(read_duration(timeout, unit_ns=1))
-        waiting = sorted(self.waits(), key=lambda wait: not wait.object.startswith("CronJob "))  # the message shows only the first
+        # CronJobs prevent convergence, so they come first: the message shows only the first entries.
+        waiting = sorted(self.waits(), key=lambda wait: not wait.object.startswith("CronJob "))
         return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}{hint}", waiting)
 
-    def _test(self, text: str, judge: Callable[[str, Object | None], Any] = holds) -> Callable[["Cluster"], Any]:
+    def _compile_condition(self, text: str, evaluate: Callable[[str, Object | None], Any] = holds) -> Callable[["Cluster"], Any]:
+        """Parse a condition string. Return a function of the cluster that calls ``evaluate(state, object)``."""
         kind, namespace, name, state = parse_condition(text)
         resource = resource_of(self.apiserver, kind)
-        place = namespace if resource.namespaced else ""
-        return lambda cluster: judge(state, cluster.apiserver.peek(resource.name, place, name))
+        object_namespace = namespace if resource.namespaced else ""
+        return lambda cluster: evaluate(state, cluster.apiserver.peek(resource.name, object_namespace, name))
 
     # -- inspection --
 
@@ -514,7 +531,8 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         """A hash of the run's history and the current state, as 32 hexadecimal digits. Equal runs have equal digests."""
         state = Fingerprint()
         state.update(self.kernel.trace.digest().encode())
-        start, stop = self.apiserver.registry.resource("events").range("")  # skipped: numerous, and already in the trace
+        # Hash all keys before and after the range of Events. Events are numerous, and the trace already covers them.
+        start, stop = self.apiserver.registry.resource("events").range("")
         for pair in chain(*(self.parts.store.range(*bounds).kvs for bounds in ((b"\0", start), (stop, b"\0")))):
             state.add(pair.key)
             state.add(pair.value)
@@ -533,7 +551,8 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
 
     def _waits(self, objects: Lister) -> Waits:
         kinds = {name: resource.kind.kind for name, resource in self.apiserver.registry.by_name.items()}
-        kubelets, profiles = self.parts.kubelets, (self.config.scheduler or SchedulerConfig()).profiles
+        kubelets = self.parts.kubelets
+        profiles = (self.config.scheduler or SchedulerConfig()).profiles
         schedulers = [profile.scheduler_name for profile in profiles]
         controllers, drivers = self.parts.controller_names, kubelets.config.volume_plugins
         return waits(objects, kinds, controllers, drivers, schedulers, kubelets.waiting(), kubelets.rejections.latest)
@@ -553,14 +572,15 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
 
         if self.recorder is None:
             raise RuntimeError("this cluster was created with record=False, so it has no results")
-        faults, scaling = self.faults.log if "faults" in vars(self) else (), self.autoscaler.history if self.autoscaler else None
+        faults = self.faults.log if "faults" in vars(self) else ()  # do not create the cached property just to read it
+        scaling = self.autoscaler.history if self.autoscaler else None
         warnings = [*self.warnings, *(each for each in self._demand_warnings() if each not in self.warnings)]
         results = tabulate(self.recorder, self.kernel.now_ns, faults, warnings, scaling=scaling)
         return with_services(results, self._replicas.groups.values(), self.parts.usage.demands.values(), self.start_ns, self.kernel.now_ns)
 
     def summary(self) -> Object:
         """Return a JSON-serialisable overview: nodes, Pods, placements, Deployments, Services, waits, writes and latencies."""
-        objects = cache(self.objects)  # listed once
+        objects = cache(self.objects)  # list each resource only once
         return {
             "now": self.now,
             "virtual_seconds": self.virtual_seconds,
@@ -574,7 +594,8 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         }
 
 
-def _checked(condition: Predicate) -> Predicate:
+def _checked_predicate(condition: Predicate) -> Predicate:
+    """Reject a condition that is not an ordinary function, such as an ``async`` one, and wrap it to check its result too."""
     check_plain("the condition", condition)
     return lambda cluster: plain_result("the condition", condition(cluster))
 

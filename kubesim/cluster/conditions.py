@@ -1,15 +1,15 @@
-"""Read a condition such as ``"Deployment default/web available"`` into a test of one object."""
+"""Parse and evaluate the string conditions of ``Cluster.run_until``, such as ``"Deployment default/web available"``."""
 
 from collections.abc import Callable
 from typing import NamedTuple
 
 from kubesim.types import Object
 
-EXPECTED = 'expected KIND [NAMESPACE/]NAME STATE, for example "Deployment default/web available" or "Pod web-1 deleted"'
+SYNTAX_HINT = 'expected KIND [NAMESPACE/]NAME STATE, for example "Deployment default/web available" or "Pod web-1 deleted"'
 
 
 class Condition(NamedTuple):
-    """``kind namespace/name`` is in ``state``."""
+    """A parsed condition: the object of this ``kind``, ``namespace`` and ``name`` must be in ``state``."""
 
     kind: str
     namespace: str
@@ -21,25 +21,25 @@ def parse_condition(text: str) -> Condition:
     """Parse a condition. Raises ValueError with what was expected."""
     words = text.split()
     if len(words) != 3:
-        raise ValueError(f"the condition {text!r} has {len(words)} words; {EXPECTED}")
-    kind, place, state = words
-    namespace, slash, name = place.rpartition("/")
+        raise ValueError(f"the condition {text!r} has {len(words)} words; {SYNTAX_HINT}")
+    kind, qualified_name, state = words
+    namespace, slash, name = qualified_name.rpartition("/")
     if not name or (slash and not namespace):
-        raise ValueError(f"the condition {text!r} does not name an object; {EXPECTED}")
+        raise ValueError(f"the condition {text!r} does not name an object; {SYNTAX_HINT}")
     return Condition(kind, namespace or "default", name, state.lower())
 
 
 def holds(state: str, obj: Object | None) -> bool:
-    """Whether an object (None: it does not exist) is in ``state``.
+    """Return whether an object is in ``state``. ``obj`` is None if the object does not exist.
 
-    ``exists`` and ``deleted`` are about existence, ``available`` and ``complete`` of a Deployment about all its replicas; any
-    other word is a condition type with status True, or a phase.
+    ``exists`` and ``deleted`` test for existence. For a workload, ``available`` and ``complete`` require all replicas. Any other state must
+    be the object's phase, or the type of a condition whose status is True.
     """
     if state in ("deleted", "exists"):
         return (obj is None) == (state == "deleted")
     if obj is None:
         return False
-    test = _ROLLOUTS.get((obj.get("kind", ""), state))
+    test = _WORKLOAD_STATE_TESTS.get((obj.get("kind", ""), state))
     return test(obj) if test else _has_condition(obj, state) or _phase(obj) == state
 
 
@@ -48,7 +48,7 @@ def state_hint(state: str, obj: Object | None) -> str:
     if obj is None:
         return "\n  The object does not exist"
     states = {each["type"].lower() for each in (obj.get("status") or {}).get("conditions") or ()}
-    states |= {_phase(obj), *(name for kind, name in _ROLLOUTS if kind == obj.get("kind"))} - {""}
+    states |= {_phase(obj), *(name for kind, name in _WORKLOAD_STATE_TESTS if kind == obj.get("kind"))} - {""}
     if not states or state in (*states, "deleted"):
         return ""
     return f'\n  The object has no state "{state}"; its states are {", ".join(sorted(states))}'
@@ -64,7 +64,7 @@ def _phase(obj: Object) -> str:
 
 
 def _is_rolled_out(obj: Object) -> bool:
-    """All replicas are of the present template and available: upstream's DeploymentComplete."""
+    """Return whether all replicas are up to date and available, like upstream's DeploymentComplete."""
     replicas, status = obj["spec"].get("replicas", 1), obj.get("status") or {}
     counts = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas")]
     return counts == [replicas] * 3 and status.get("observedGeneration", 0) >= obj["metadata"].get("generation", 0)
@@ -78,7 +78,7 @@ def _is_available(obj: Object) -> bool:
     return observed and status.get("availableReplicas", 0) >= obj["spec"].get("replicas", 1)
 
 
-_ROLLOUTS: dict[tuple[str, str], Callable[[Object], bool]] = {
+_WORKLOAD_STATE_TESTS: dict[tuple[str, str], Callable[[Object], bool]] = {
     ("Deployment", "available"): _is_available,
     ("Deployment", "complete"): _is_rolled_out,
     ("DaemonSet", "available"): _is_available,

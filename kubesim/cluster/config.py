@@ -1,4 +1,4 @@
-"""The one configuration of a cluster. ``Cluster``, studies, what-if questions, servers and commands all build it with ``configure``."""
+"""``ClusterConfig``, and ``configure``, which builds it from user options for ``Cluster``, the studies, the servers and the CLI."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -30,7 +30,7 @@ if TYPE_CHECKING:  # slow to import, and a direct replay needs neither
 else:
     Snapshot = Any  # so that typing.get_type_hints resolves the fields
 
-SHARED_NODES_MAX = 16
+SHARED_NODES_MAX = 16  # clusters with up to this many default nodes share the same Node objects
 DEFAULT_NODES = 10
 CONTROL_PLANES_MAX = 9
 ETCD_MEMBERS_MAX = 7
@@ -71,12 +71,12 @@ class ClusterConfig:
     autoscaler: AutoscalerSettings | None = None
 
     def __post_init__(self) -> None:
-        _number("the number of nodes", len(self.nodes), 0, NODES_MAX)
-        _number("seed", self.seed, 0, SEED_MAX)
-        _number("watch_latency_ns", self.watch_latency_ns, 0, LATENCY_NS_MAX)
-        _number("timeline_entries_max", self.timeline_entries_max, 0, 2**31)
-        _number("control_planes", self.control_planes, 1, CONTROL_PLANES_MAX)
-        _number("etcd_members", self.etcd_members, 0, ETCD_MEMBERS_MAX)
+        _check_range("the number of nodes", len(self.nodes), 0, NODES_MAX)
+        _check_range("seed", self.seed, 0, SEED_MAX)
+        _check_range("watch_latency_ns", self.watch_latency_ns, 0, LATENCY_NS_MAX)
+        _check_range("timeline_entries_max", self.timeline_entries_max, 0, 2**31)
+        _check_range("control_planes", self.control_planes, 1, CONTROL_PLANES_MAX)
+        _check_range("etcd_members", self.etcd_members, 0, ETCD_MEMBERS_MAX)
         if self.balancing not in ALGORITHMS:
             raise ValueError(f"balancing is {self.balancing!r}; expected one of {', '.join(ALGORITHMS)}")
         for name in ("shuffle_ties", "debug", "record"):
@@ -95,12 +95,15 @@ class ClusterConfig:
 
     def __repr__(self) -> str:
         changed = [each.name for each in fields(self)[1:] if each.compare and getattr(self, each.name) != each.default]
-        values = [f"{name}={value!r}" if isinstance(value := getattr(self, name), int | str) else f"{name}=..." for name in changed]
+        values = []
+        for name in changed:
+            value = getattr(self, name)
+            values.append(f"{name}={value!r}" if isinstance(value, int | str) else f"{name}=...")
         return f"<ClusterConfig: {', '.join([f'{len(self.nodes):,} nodes', *values])}>"
 
     @property
     def all_nodes(self) -> list[Object]:
-        """The nodes that a cluster starts with, those of its dump included."""
+        """The nodes that the cluster starts with, including those of ``snapshot``."""
         return [*(self.snapshot.all("nodes") if self.snapshot else ()), *self.nodes]
 
     def all_warnings(self) -> Iterator[Problem]:
@@ -117,7 +120,7 @@ class ClusterConfig:
 
     @property
     def kinds(self) -> "KindRegistry":
-        """What the apiserver serves, with the alpha kinds of the scheduler's plugins: a profile that has one is their gate."""
+        """The kinds that the apiserver serves. Enabling the GangScheduling plugin also enables the alpha kinds that it needs."""
         from kubesim.api.kinds import KINDS
         from kubesim.api.kinds.registry import kinds_with
 
@@ -126,7 +129,7 @@ class ClusterConfig:
 
     @property
     def is_spread(self) -> bool:
-        """Whether the control plane is on hosts of a network."""
+        """Whether the control plane runs on several hosts of a simulated network, rather than in one process."""
         return self.control_planes > 1 or self.etcd_members > 0
 
 
@@ -147,7 +150,7 @@ def configure(
     autoscaler_options: Mapping[str, Any] | None = None,
     **rest: Any,
 ) -> ClusterConfig:
-    """Build a ClusterConfig from the options of ``Cluster``. ``rest`` are those that are fields as they are.
+    """Build a ClusterConfig from the options of ``Cluster``. ``rest`` holds the options that are stored in a field of the same name.
 
     Raises:
         ValueError: A value is invalid; the message names the option. For a file it is a ManifestError.
@@ -157,7 +160,7 @@ def configure(
     warnings: list[Problem] = []
     if isinstance(watch_latency, int) and 0 < watch_latency < MICROSECOND:  # a fraction of a millisecond may be meant
         warnings += filter(None, [unit_warning("watch_latency", watch_latency)])
-    rest = {name: _plain(value) for name, value in rest.items()}
+    rest = {name: _from_numpy(value) for name, value in rest.items()}
     if start_time is not None:
         if "start_ns" in rest and not rest.get("snapshot"):
             warnings.append(Problem("start_ns", "has no effect beside start_time"))
@@ -168,18 +171,21 @@ def configure(
     scheduler = configure_scheduler(scheduler_config, plugins, tie_break, backlog)
     if scheduler_config is not None or tie_break or backlog:
         rest["scheduler"] = scheduler
-    made, rest["autoscaler"] = _nodes_and_autoscaler(nodes, rest.get("snapshot"), autoscaler, pools, autoscaler_options, warnings)
-    zoned = with_zones(made, _plain(zones))
-    if zones and zoned == made:
+    node_objects, rest["autoscaler"] = _nodes_and_autoscaler(nodes, rest.get("snapshot"), autoscaler, pools, autoscaler_options, warnings)
+    zoned = with_zones(node_objects, _from_numpy(zones))
+    if zones and zoned == node_objects:
         warnings.append(Problem("zones", "has no effect, because it applies to new nodes without a zone, and there is none"))
-    config = ClusterConfig(tuple(zoned), _plain(seed), duration_ns("watch_latency", watch_latency), scheduler_plugins=plugins, **rest)
+    config = ClusterConfig(tuple(zoned), _from_numpy(seed), duration_ns("watch_latency", watch_latency), scheduler_plugins=plugins, **rest)
     return replace(config, warnings=tuple(warnings)) if warnings else config
 
 
 def _nodes_and_autoscaler(
     nodes: Nodes | None, dump: Snapshot | None, name: str | None, source: PoolSource | None, options: Any, warnings: list[Problem]
 ) -> tuple[list[Object], AutoscalerSettings | None]:
-    """Each pool adds its ``count`` of nodes, unless some of the other nodes belong to it."""
+    """Return the initial Node objects and the settings of the autoscaler called ``name``.
+
+    ``source`` describes the node pools. Each pool adds its ``count`` of nodes, unless a node in ``nodes`` or ``dump`` belongs to it.
+    """
 
     def warn(text: str) -> None:
         warnings.append(Problem("nodes", text.removeprefix("nodes: ")))
@@ -188,22 +194,26 @@ def _nodes_and_autoscaler(
         nodes, source = None, cast("PoolSource", nodes)
     pools = [] if source is None else read_pools(source)
     nodes = (0 if pools else DEFAULT_NODES) if nodes is None else nodes
-    made = list(_default_nodes(nodes)) if type(nodes) is int and nodes <= SHARED_NODES_MAX else make_nodes(nodes, warn)
-    dumped = dump.all("nodes") if dump else ()
-    groups = pool_groups(unfilled(pools, [*made, *dumped])) if pools else []
-    made += make_nodes(groups, warn) if groups else []
+    if type(nodes) is int and nodes <= SHARED_NODES_MAX:
+        node_objects = list(_default_nodes(nodes))
+    else:
+        node_objects = make_nodes(nodes, warn)
+    dump_nodes = dump.all("nodes") if dump else ()
+    groups = pool_groups(unfilled(pools, [*node_objects, *dump_nodes])) if pools else []
+    node_objects += make_nodes(groups, warn) if groups else []
     if name is not None:
         settings = configure_autoscaler(name, options, pools)
-        settings.cloud(lambda resource: [*made, *dumped] if resource == "nodes" else (), [])  # refuse a pool without a size now
-        return made, settings
+        # Build the cloud provider once now, so that a pool without a node size is rejected early.
+        settings.cloud(lambda resource: [*node_objects, *dump_nodes] if resource == "nodes" else (), [])
+        return node_objects, settings
     unused = {"pools": pools and not groups, "autoscaler_options": options}
     warnings += (Problem(option, "has no effect without an autoscaler") for option, is_unused in unused.items() if is_unused)
-    return made, None
+    return node_objects, None
 
 
-_default_nodes = cache(make_nodes)  # read-only, so small clusters share them and all that is cached about them
+_default_nodes = cache(make_nodes)  # the Nodes are read-only, so small clusters can share them and the caches keyed on them
 
-# The arguments of ``Cluster`` that describe it, with their defaults.
+# The configuration arguments of ``Cluster``, with their defaults.
 OPTIONS: dict[str, Any] = {
     **{each.name: each.default for each in fields(ClusterConfig) if each.name not in ("scheduler", "watch_latency_ns", "warnings")},
     **{name: each.default for name, each in signature(configure).parameters.items() if name != "rest"},
@@ -223,13 +233,13 @@ def _check_names(names: Iterable[str]) -> None:
             raise TypeError(f"{name} is not an option of Cluster; expected {', '.join(close)}")
 
 
-def _plain(value: Any) -> Any:
-    """A numpy value as Python's own."""
+def _from_numpy(value: Any) -> Any:
+    """Convert a numpy scalar or array to built-in Python types. Return other values unchanged."""
     return value.tolist() if hasattr(value, "dtype") else value
 
 
 def time_ns(field: str, value: str | datetime) -> int:
-    """Nanoseconds since 1970 of an ISO 8601 text or a datetime, in UTC by default; raises ValueError that names ``field``."""
+    """Convert an ISO 8601 string or a datetime (UTC by default) to nanoseconds since 1970. Raises a ValueError that names ``field``."""
     with suppress(TypeError, ValueError):
         moment = value if isinstance(value, datetime) else datetime.fromisoformat(value)
         if moment.year in YEARS:
@@ -237,7 +247,7 @@ def time_ns(field: str, value: str | datetime) -> int:
     raise ValueError(f'{field} is {value!r}; expected a time such as "2026-03-01T08:00:00Z", from {YEARS[0]} to {YEARS[-1]}')
 
 
-def _number(field: str, value: Any, low: int, high: int) -> None:
+def _check_range(field: str, value: Any, low: int, high: int) -> None:
     if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
         expected = f"a number from {low} to {high}"
         if field.endswith("_ns"):

@@ -1,4 +1,7 @@
-"""The protocol that ``LocalControlPlane`` (one process) and ``HAControlPlane`` (several hosts) implement."""
+"""The protocol through which ``Cluster`` reaches its running components, as ``Cluster.parts``.
+
+``LocalControlPlane`` implements it in one process, and ``HAControlPlane`` on several simulated hosts.
+"""
 
 from collections.abc import Callable, Collection
 from typing import Protocol
@@ -25,7 +28,7 @@ class ControlPlane(Protocol):
 
     @property
     def apiserver(self) -> ApiClient:
-        """The synchronous API."""
+        """The synchronous API client."""
 
     @property
     def store(self) -> RevisionStore:
@@ -37,7 +40,7 @@ class ControlPlane(Protocol):
 
     @property
     def controller_names(self) -> Collection[str]:
-        """The names of its controllers."""
+        """The names of the controllers that the controller manager runs."""
 
     @property
     def scheduler(self) -> Scheduler:
@@ -60,10 +63,10 @@ class ControlPlane(Protocol):
         """Create an API client for the named user."""
 
     def via(self) -> str:
-        """The network hops of the request being handled."""
+        """Return the network hops of the request being handled, for display, such as ``"apiserver → etcd"``."""
 
     def wait(self, is_answered: Callable[[], bool]) -> None:
-        """Let requests in flight complete until ``is_answered()``."""
+        """Run the simulation until ``is_answered()`` is true, so that requests in flight can complete."""
 
     def send(self, request: Request) -> None:
         """Send a request from inside the simulation and ignore the response."""

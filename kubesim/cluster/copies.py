@@ -1,4 +1,8 @@
-"""The methods of ``Cluster`` that start from a dump, branch, fork, save and load."""
+"""The methods of ``Cluster`` that copy a cluster.
+
+``from_snapshot`` starts from a dump of a real cluster. ``save`` and ``load`` go through a file. ``fork`` replays the journal of recorded
+calls on a new cluster. ``branch``, which is inherited, runs a function on a temporary copy.
+"""
 
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -27,14 +31,16 @@ from kubesim.snapshot.model import Snapshot, SnapshotError
 from kubesim.snapshot.read import DumpSource, malformed_as_error, read_snapshot
 from kubesim.snapshot.saved import write_cluster
 
+# Fields of the configuration that a saved cluster stores as they are.
 SAVED_OPTIONS = ("seed", "timeline_entries_max", "proxy_mode", "shuffle_ties", "debug", "record")
+# Fields that are saved in another form or handled separately, so ``save`` does not list them as lost.
 SAVED_AS_STATE = ("nodes", "watch_latency_ns", "start_ns", "snapshot", "warnings", "control_planes", "etcd_members")
 # Fields of the configuration that may hold code, with the options that set them.
 CODE_OPTIONS = {"scheduler": "scheduler_config", "scheduler_plugins": "scheduler_plugins", "model": "model", "kubelet": "kubelet"}
 
 
 class Copies(Branching):
-    """The part of ``Cluster`` that makes one cluster from another."""
+    """Adds ``from_snapshot``, ``fork``, ``branch``, ``save`` and ``load`` to ``Cluster``."""
 
     config: ClusterConfig
     parts: ControlPlane
@@ -43,7 +49,7 @@ class Copies(Branching):
     supervisor: Supervisor
     warnings: list[Problem]
     _is_served: bool
-    _other_copies = ", fork() returns a second cluster, and save() writes a file"
+    _other_copies = ", fork() returns a second cluster, and save() writes a file"  # appended to an error message of ``Branching``
 
     @classmethod
     def _of(cls, config: ClusterConfig) -> Self:
@@ -60,7 +66,7 @@ class Copies(Branching):
         progress: Callable[[str], object] | None = None,
         **options: Unpack[ClusterOptions],
     ) -> Self:
-        """Load a dump of a real cluster. Left alone, it stays as it was; ``cluster.warnings`` lists what had to be assumed.
+        """Load a dump of a real cluster. It keeps its dumped state until you change it. ``cluster.warnings`` lists the assumptions.
 
         Args:
             paths: Output of ``kubectl get -o yaml|json``, ``kubectl cluster-info dump`` or ``kubesim snapshot``, as files, folders,
@@ -148,15 +154,19 @@ class Copies(Branching):
         and after loading. Raises SnapshotError if the file cannot be written.
         """
         snapshot = _capture(self.parts, self.config)
-        code = {"callbacks": self.callbacks.functions, "added controllers": self.supervisor.controllers, "faults": "faults" in vars(self)}
-        code["demand"] = self.parts.usage.demands
-        code["webhook functions"] = self.parts.apiserver.outside.functions.paths() - {metrics_api.PATH}
-        snapshot.warn("a saved cluster has no code, so these do not go on", (name for name, exists in code.items() if exists))
-        snapshot.warn("these options are not saved, and have their defaults after loading", _lost_options(self.config, snapshot))
+        unsaved_code = {
+            "callbacks": self.callbacks.functions,
+            "added controllers": self.supervisor.controllers,
+            "faults": "faults" in vars(self),
+            "demand": self.parts.usage.demands,
+            "webhook functions": self.parts.apiserver.outside.functions.paths() - {metrics_api.PATH},
+        }
+        snapshot.warn("a saved cluster has no code, so these do not go on", (name for name, exists in unsaved_code.items() if exists))
+        snapshot.warn("these options are not saved, and have their defaults after loading", _unsaved_config_fields(self.config, snapshot))
         write_cluster(path, snapshot)
-        known = self.config.snapshot.warnings if self.config.snapshot else ()
+        earlier_warnings = self.config.snapshot.warnings if self.config.snapshot else ()
         needed = [f"the file cannot hold the cluster's {name}; pass it to Cluster.load again" for name in snapshot.unsaved_options]
-        self.warnings += [Problem(str(path), text) for text in (*snapshot.warnings, *needed) if text not in known]
+        self.warnings += [Problem(str(path), text) for text in (*snapshot.warnings, *needed) if text not in earlier_warnings]
 
     @classmethod
     def load(cls, path: str | Path, **options: Unpack[ClusterOptions]) -> Self:
@@ -172,42 +182,44 @@ class Copies(Branching):
         snapshot = read_snapshot(path)
         if not snapshot.revision:
             raise SnapshotError(f"{path}: not a saved cluster; open a dump with Cluster.from_snapshot")
-        if missing := _missing(snapshot, options):
+        if missing := _missing_options(snapshot, options):
             raise SnapshotError(f"{path}: the file cannot hold the cluster's {' and '.join(missing)}; pass it to Cluster.load again")
         return cls.from_snapshot(snapshot, **options)
 
 
 def lost_option_warnings(snapshot: Snapshot, options: Mapping[str, Any]) -> list[str]:
-    """Return a warning for each option that a saved cluster had and could not hold, unless it is given again."""
-    return [f"the cluster was saved with its own {name}, and now has the default" for name in _missing(snapshot, options)]
+    """Return a warning for each option that could not be saved with the cluster and is not given again in ``options``."""
+    return [f"the cluster was saved with its own {name}, and now has the default" for name in _missing_options(snapshot, options)]
 
 
-def _missing(snapshot: Snapshot, options: Mapping[str, Any]) -> list[str]:
+def _missing_options(snapshot: Snapshot, options: Mapping[str, Any]) -> list[str]:
     return [name for name in snapshot.unsaved_options if name not in options]
 
 
-def _lost_options(config: ClusterConfig, snapshot: Snapshot) -> list[str]:
-    """The fields that differ from their defaults, and that a saved cluster neither holds nor asks for."""
+def _unsaved_config_fields(config: ClusterConfig, snapshot: Snapshot) -> list[str]:
+    """Return the non-default configuration fields that are neither saved nor required again by ``load``."""
     default, kept = ClusterConfig(), {*snapshot.options, *CODE_OPTIONS, *SAVED_AS_STATE}
     return [each.name for each in fields(config) if each.name not in kept and getattr(config, each.name) != getattr(default, each.name)]
 
 
 def _capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
+    """Return a snapshot of the cluster's current objects, time and options."""
     origin = config.snapshot or Snapshot("")
     objects = {name: {key_of(obj): obj for obj in parts.apiserver.peek_all(name)} for name in parts.apiserver.registry.by_name}
     snapshot = replace(origin, objects=objects, now_ns=parts.kernel.now_ns, revision=parts.store.revision, warnings=list(origin.warnings))
-    snapshot.held = {  # those that nothing has affected
+    # Controllers leave the "held" objects of a dump alone. An object stays held only if it has not changed since it was loaded.
+    snapshot.held = {
         uid_of(obj)
         for name, before in origin.objects.items()
         for key, obj in objects.get(name, {}).items()
-        if uid_of(obj) in origin.held and key in before and _progress_of(obj) == _progress_of(before[key])
+        if uid_of(obj) in origin.held and key in before and _mutable_state(obj) == _mutable_state(before[key])
     }
     agents = parts.kubelets.nodes
     snapshot.down_nodes = {name for name in objects["nodes"] if name not in agents or not (agents[name].alive and agents[name].connected)}
     snapshot.options = {name: getattr(config, name) for name in SAVED_OPTIONS} | {"watch_latency": config.watch_latency_ns}
     snapshot.unsaved_options = [option for field, option in CODE_OPTIONS.items() if getattr(config, field)]
     scheduler = config.scheduler
-    if scheduler and scheduler == SchedulerConfig(tie_break=scheduler.tie_break, backlog=scheduler.backlog):  # no code in it
+    if scheduler and scheduler == SchedulerConfig(tie_break=scheduler.tie_break, backlog=scheduler.backlog):  # only plain values are set
         snapshot.options |= {"tie_break": scheduler.tie_break, "backlog": scheduler.backlog}
         snapshot.unsaved_options.remove("scheduler_config")
     if config.is_spread:
@@ -215,5 +227,5 @@ def _capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
     return snapshot
 
 
-def _progress_of(obj: dict[str, Any]) -> tuple[object, ...]:
+def _mutable_state(obj: dict[str, Any]) -> tuple[object, ...]:
     return obj.get("spec"), obj.get("status"), obj["metadata"].get("deletionTimestamp")

@@ -1,4 +1,4 @@
-"""The first half of apply: check a manifest's objects strictly and bring them into the form that the apiserver stores."""
+"""The first phase of ``Cluster.apply``: check a manifest's objects against their schemas, and convert them to the stored API version."""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -21,7 +21,7 @@ Key = tuple[str, str, str]  # resource, namespace, name
 
 
 class Decoded(NamedTuple):
-    """An object that is ready to be sent. ``position`` is its place in the manifest."""
+    """An object that is ready to be sent. ``item`` is the manifest entry that it came from, and ``position`` is that entry's index."""
 
     position: int
     item: Item
@@ -31,17 +31,17 @@ class Decoded(NamedTuple):
 
 
 class Decoder:
-    """Decodes objects of the manifest ``items`` for a cluster that will also have the definitions ``pending``."""
+    """Decodes the ``items`` of a manifest. ``pending`` are CustomResourceDefinitions that the manifest will install first."""
 
     def __init__(self, apiserver: ApiClient, items: Sequence[Item], pending: Iterable[Object] = ()) -> None:
         self._apiserver = apiserver
         self._items = items
         self._intern = Interner()  # for objects that decoding changes
         self._versions = Versions(apiserver, pending)
-        self._exports = Exports(items, self._versions.find)
+        self._exports = Exports(items, self._versions.find)  # adapts objects that were exported from another cluster
 
     def decode(self, positions: Iterable[int], warnings: list[Problem]) -> list[Decoded]:
-        """Decode the items at some positions, adding to ``warnings``. Raises ManifestError with the problems of all."""
+        """Decode the items at the given indices, and append to ``warnings``. Raises one ManifestError for the problems of all items."""
         result: list[Decoded] = []
         problems: list[Problem] = []
         for position in positions:
@@ -70,7 +70,8 @@ class Decoder:
         # The apiserver ignores a status here, so one that another Kubernetes version wrote must not fail the strict check.
         has_status = "status" in item.object and "status" in version.given.subresources and resource != "nodes"
         ignored = {"status": item.object["status"]} if has_status else {}
-        obj = _checked(item.with_object(without(item.object, "", ignored)) if ignored else item, version)
+        item_to_check = item.with_object(without(item.object, "", ignored)) if ignored else item
+        obj = _validate_and_clean(item_to_check, version)
         adapted = self._exports.adapted(item.with_object(obj | ignored if ignored else obj))
         if adapted is None:
             return None
@@ -84,10 +85,10 @@ class Decoder:
         return Decoded(position, item, version, (resource, namespace, obj["metadata"].get("name", "")), obj)
 
 
-def _checked(item: Item, version: Version) -> Object:
+def _validate_and_clean(item: Item, version: Version) -> Object:
     """Return the object without nulls and with canonical quantities. Raises ManifestError."""
     resource, obj = version.stored.resource, item.object
-    problems = field_problems(item, version.given.schema)
-    if problems := problems or [item.problem(*error) for error in wrong_values(resource, obj)]:
+    problems = field_problems(item, version.given.schema) or [item.problem(*error) for error in wrong_values(resource, obj)]
+    if problems:
         raise ManifestError(problems)
     return schema.clean(obj, version.given.schema)

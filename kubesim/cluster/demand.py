@@ -1,4 +1,8 @@
-"""The demand on one workload for one metric, which its serving replicas share equally."""
+"""The load that ``Cluster.set_demand`` puts on one workload for one metric, such as CPU or requests per second.
+
+The load is shared equally by the serving Pods: those that are Ready, not terminating, and on a reachable node. Integer amounts are in
+thousandths of the metric's unit (millicores for CPU).
+"""
 
 import math
 from collections.abc import Callable
@@ -14,16 +18,16 @@ SAMPLE_NS = 15 * SECOND  # the period of a metrics server
 
 
 def container_of(pod: Object, name: str) -> Object:
-    """The container that does a Pod's work: the named one, else the first."""
+    """Return the container that receives a Pod's load: the one called ``name``, or else the first."""
     containers: list[Object] = pod["spec"]["containers"]
     return next((each for each in containers if each["name"] == name), containers[0])
 
 
 class Demand:
-    """A value that changes in steps: a function is sampled every 15 seconds, a series at its own times.
+    """The current load of one metric. A function of time is sampled every 15 seconds; a time series changes at its given times.
 
     Attributes:
-        container: The name of the container that uses it; empty for the first.
+        container: The name of the container that receives the load; empty for the first.
         pods: The serving Pods, by uid.
         log: Rows of (time_ns, demand, the capacity of the serving Pods), one for each change.
         on_change: Called when the value or the serving Pods have changed.
@@ -38,20 +42,20 @@ class Demand:
         self.on_change: list[Callable[[], object]] = []
         self._kernel = kernel
         self._replica_capacity: float | None = None
-        self._capacities: dict[str, int] = {}  # thousandths by uid, of the serving Pods that have a bound
+        self._capacities: dict[str, int] = {}  # in thousandths, by uid; only serving Pods whose capacity is limited
         self._capacity = 0  # their sum
         self._timer = 0
         group.listeners += (self._on_pod,)
 
     def set(self, source: Steps | Function, origin_ns: int, pods: list[Object], container: str, capacity: float | None) -> None:
-        """Follow a source whose time 0 is ``origin_ns``. ``pods`` serve now, and each can serve ``capacity``."""
-        earlier = self._timer
+        """Take the values from ``source``, whose time 0 is ``origin_ns``. ``pods`` are serving now, and ``capacity`` is per Pod."""
+        previous_timer = self._timer
         self._sample(source, origin_ns)
-        self._kernel.cancel(earlier)
+        self._kernel.cancel(previous_timer)
         self.container, self._replica_capacity = container, capacity
         for pod in pods:
-            self._count(pod, True)
-        self._changed()
+            self._update_pod(pod, True)
+        self._log_and_notify()
 
     @property
     def varies(self) -> bool:
@@ -59,22 +63,25 @@ class Demand:
         return bool(self._timer)
 
     def total(self) -> int:
-        """The whole demand, in thousandths."""
+        """Return the whole demand, in thousandths."""
         return round(self.value * 1000)
 
     def share(self) -> int:
-        """What each serving replica gets, in thousandths."""
+        """Return the demand on each serving Pod, in thousandths."""
         return round(self.value * 1000 / (len(self.pods) or 1))
 
     def _sample(self, source: Steps | Function, origin_ns: int) -> None:
         offset_ns = self._kernel.now_ns - origin_ns
-        value, next_ns = source.at(offset_ns) if isinstance(source, Steps) else (self._call(source, offset_ns), offset_ns + SAMPLE_NS)
+        if isinstance(source, Steps):
+            value, next_ns = source.at(offset_ns)
+        else:
+            value, next_ns = self._call(source, offset_ns), offset_ns + SAMPLE_NS
         self._timer = 0
         if next_ns is not None:
             self._timer = self._kernel.at(origin_ns + next_ns, self._sample, source, origin_ns, priority=PRIORITY_STANDING)
         if value != self.value:
             self.value = value
-            self._changed()
+            self._log_and_notify()
 
     def _call(self, function: Function, offset_ns: int) -> float:
         result = function(offset_ns / SECOND)
@@ -84,10 +91,10 @@ class Demand:
             raise ValueError(f"the demand for {self.metric} at {offset_ns / SECOND:g} s is {result!r}; {error}") from None
 
     def _on_pod(self, pod: Object, serves: bool) -> None:
-        self._count(pod, serves)
-        self._changed()
+        self._update_pod(pod, serves)
+        self._log_and_notify()
 
-    def _count(self, pod: Object, serves: bool) -> None:
+    def _update_pod(self, pod: Object, serves: bool) -> None:
         uid = pod["metadata"]["uid"]
         self.pods.pop(uid, None)
         self._capacity -= self._capacities.pop(uid, 0)
@@ -98,14 +105,14 @@ class Demand:
                 self._capacity += capacity
 
     def _capacity_of(self, pod: Object) -> int | None:
-        """The thousandths that a replica can serve: as given, else its limit, else its request. None is no bound."""
+        """Return a Pod's capacity in thousandths: the configured value, else its limit, else its request. None means unlimited."""
         if self._replica_capacity is not None:
             return round(self._replica_capacity * 1000)
         resources = container_of(pod, self.container).get("resources") or {}
         amount = (resources.get("limits") or {}).get(self.metric) or (resources.get("requests") or {}).get(self.metric)
         return None if amount is None else quantity.milli_value(quantity.as_text(amount))
 
-    def _changed(self) -> None:
+    def _log_and_notify(self) -> None:
         now_ns = self._kernel.now_ns
         if self.log and self.log[-1][0] == now_ns:
             self.log.pop()

@@ -45,7 +45,7 @@ class Drained:
 
 
 class Evictor(Protocol):
-    """What a drain needs of a cluster."""
+    """The members of ``Cluster`` that a drain uses."""
 
     parts: ControlPlane
 
@@ -57,25 +57,27 @@ class Evictor(Protocol):
 
 
 def stays_with_node(pod: Object) -> bool:
-    """Whether a Pod belongs to its node: a DaemonSet's Pod or a mirror Pod."""
+    """Return whether a drain leaves a Pod in place, because it is a DaemonSet's Pod or a mirror Pod."""
     return (controller_of(pod) or {}).get("kind") == "DaemonSet" or is_mirror(pod)
 
 
 def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, is_patient: bool = False) -> Drained:
-    """Evict the Pods of cordoned nodes. A node is given up after ``timeout_ns``, or as soon as the cluster is idle.
+    """Evict the Pods of cordoned nodes. Give up on a node after ``timeout_ns``, or when the cluster is idle and no eviction succeeds.
 
-    With ``is_patient``, that time starts anew whenever a Pod is evicted or gone.
+    With ``is_patient``, the timeout restarts whenever an eviction is accepted or a Pod disappears.
     """
     pods: dict[str, list[Object]] = {name: [] for name in names}
     for pod in cluster.parts.apiserver.peek_all("pods"):
         if pod["spec"].get("nodeName") in pods and not stays_with_node(pod):
             pods[pod["spec"]["nodeName"]].append(pod)
-    outcome, left, kernel = Drained(), [], cluster.parts.kernel
-    for name, own in pods.items():
+    outcome = Drained()
+    remaining = []
+    kernel = cluster.parts.kernel
+    for name, node_pods in pods.items():
         started_ns = kernel.now_ns
-        left += _evict_all(cluster, own, timeout_ns, is_patient, outcome.evicted)
+        remaining += _evict_all(cluster, node_pods, timeout_ns, is_patient, outcome.evicted)
         outcome.seconds[name] = (kernel.now_ns - started_ns) / SECOND
-    for pod in _current(cluster.parts, left):
+    for pod in _refetch(cluster.parts, remaining):
         if is_terminating(pod):
             outcome.terminating.append(key_of(pod))
         else:
@@ -89,7 +91,7 @@ def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, is_patient
     """Evict Pods and wait until they are gone; return those that are not."""
     parts = cluster.parts
     deadline_ns, count = parts.kernel.now_ns + timeout_ns, len(pods)
-    while pods := _current(parts, pods):
+    while pods := _refetch(parts, pods):
         was_idle = parts.is_settled
         accepted = [key_of(pod) for pod in pods if not is_terminating(pod) and _try_evict(cluster, pod)]
         evicted += accepted
@@ -111,6 +113,7 @@ def _try_evict(cluster: Evictor, pod: Object) -> bool:
     return True
 
 
-def _current(parts: ControlPlane, pods: list[Object]) -> list[Object]:
+def _refetch(parts: ControlPlane, pods: list[Object]) -> list[Object]:
+    """Return the latest versions of the Pods, leaving out those that were deleted or replaced."""
     found = ((pod, parts.apiserver.peek("pods", namespace_of(pod), name_of(pod))) for pod in pods)
-    return [now for pod, now in found if now is not None and uid_of(now) == uid_of(pod)]
+    return [latest for pod, latest in found if latest is not None and uid_of(latest) == uid_of(pod)]

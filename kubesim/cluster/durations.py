@@ -1,4 +1,4 @@
-"""The limit on a cluster's virtual time, and the cluster's own warning about an integer duration."""
+"""The limit on a cluster's virtual time, and the warning for an integer duration (nanoseconds) that was probably meant as seconds."""
 
 from kubesim.api.problems import Problem
 from kubesim.kernel.durations import Duration, Nanoseconds, TimeDelta, duration_ns, is_bare_integer, unit_advice
@@ -7,7 +7,7 @@ from kubesim.kernel.time import DAY, MILLISECOND, read_duration
 __all__ = ["RUN_NS_MAX", "YEARS_MAX", "Duration", "Nanoseconds", "TimeDelta", "duration_ns", "unit_warning"]
 
 YEARS_MAX = 100
-RUN_NS_MAX = YEARS_MAX * 365 * DAY  # of a cluster's life; timers beyond it must still fit 64 bits of nanoseconds
+RUN_NS_MAX = YEARS_MAX * 365 * DAY  # the longest that a cluster can run; timers set beyond that must still fit in 64 bits
 
 
 def unit_warning(field: str, value: Duration) -> Problem | None:

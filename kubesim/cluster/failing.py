@@ -1,4 +1,4 @@
-"""The methods of ``Cluster`` that inject and end faults."""
+"""The methods of ``Cluster`` that inject and end faults, such as node failures, partitions and component crashes."""
 
 from functools import cached_property
 from operator import attrgetter
@@ -25,14 +25,18 @@ POWER_FAULTS = ("fail-node", "shutdown-node")
 
 
 class Failing:
-    """The part of ``Cluster`` that injects faults."""
+    """Adds the fault injection methods to ``Cluster``."""
 
     journal: Journal
     parts: ControlPlane
 
     @cached_property
     def _links(self) -> NodeLinks:
-        """The links between nodes. They exist without ``network``, which needs requests to start, and so cannot start in an event."""
+        """The network links between nodes.
+
+        They are kept apart from ``Cluster.network``, because faults start inside kernel events, where ``network`` could not make the API
+        requests that it needs to start.
+        """
         return NodeLinks()
 
     @cached_property
@@ -95,6 +99,7 @@ class Failing:
         return [self.faults.schedule(fault) for fault in read_scenario(path, self._target)]
 
     def _begin(self, kind: str, **parameters: Any) -> int:
+        """Start a fault immediately, and return its number."""
         return self.faults.begin(make_fault(self._target, kind, **parameters))
 
     def fail_node(self, name: str) -> None:
@@ -111,7 +116,7 @@ class Failing:
     def restore_node(self, name: str) -> None:
         """Boot a node, whichever faults have switched it off. Raises ValueError for an unknown node.
 
-        Its kubelet reports and starts its Pods again. A fault that names only nodes that now have power ends.
+        The kubelet reports its status and starts its Pods again. A power fault ends once all the nodes that it names are running.
         """
         select_nodes(self.parts.apiserver, [name])
         agents, states = self.parts.kubelets.nodes, self._target.nodes

@@ -1,4 +1,4 @@
-"""A cluster as the target of faults."""
+"""The adapter through which injected faults act on a ``Cluster``: on its nodes, network links, components and user controllers."""
 
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
@@ -36,12 +36,12 @@ class ClusterTarget:
         return self._cluster.faults
 
     def warn(self, problem: Problem) -> None:
-        """Add a warning to the cluster's, once."""
+        """Add a warning to ``Cluster.warnings``, unless it is already there."""
         if problem not in self._cluster.warnings:
             self._cluster.warnings.append(problem)
 
     def provider(self) -> Provider | None:
-        """The autoscaler's cloud."""
+        """Return the simulated cloud provider of the node autoscaler, or None without an autoscaler."""
         if self._cluster.autoscaler is None:
             return None
         from kubesim.autoscaler.provider import CloudProvider  # slow to import
@@ -66,7 +66,7 @@ class ClusterTarget:
         return self._parts.hosts[name]
 
     def controllers(self) -> Sequence[str]:
-        """The names of the user's own controllers."""
+        """Return the names of the controllers that the user has added."""
         return list(self._supervisor.controllers)
 
     def crash(self, component: str, host: str) -> End:

@@ -1,7 +1,8 @@
-"""A highly available control plane: hosts on the kernel's network, with etcd members, apiservers, and managers elected by Lease.
+"""The highly available control plane of ``Cluster(control_planes=3)``, whose hosts communicate over a simulated network.
 
-Every component reaches the apiservers through a virtual address that two load balancers share; an apiserver reaches the etcd member on its
-own host (stacked), or all members (external). All kubelets share one address that never fails; node faults act on each kubelet.
+Each host runs an apiserver, and a scheduler and a controller manager that take part in leader election. Clients reach the apiservers
+through a virtual IP address that two load balancers share. An apiserver uses the etcd member on the same host (stacked topology) or all
+members (external topology). All kubelets share one network address that never fails; node faults act on the individual kubelets.
 
 Upstream: kubeadm's two topologies of highly available clusters; its load balancer is haproxy with keepalived.
 """
@@ -46,7 +47,8 @@ WATCH_PROGRESS_NS = 5 * SECOND  # how soon an apiserver notices that its watch o
 LEASE_KEYS = b"/registry/leases/"
 
 
-LINK_NUMBERS = 1 << 40  # more than a link ever gives to its connections, requests and watches
+# Each API client (link) at an address numbers its connections, requests and watches within a separate range of this size.
+LINK_NUMBERS = 1 << 40
 
 
 class Place:
@@ -55,7 +57,7 @@ class Place:
     def __init__(self, network: Network, name: str) -> None:
         self.name = name
         self.receiver: Callable[[str, Any], object] | None = None
-        self.link_count = 0  # ever opened here
+        self.link_count = 0  # how many API clients have been opened at this address
         network.add_host(name, self.receive)
 
     def receive(self, source: str, message: Any) -> None:
@@ -65,18 +67,21 @@ class Place:
 
 
 class Candidate:
-    """A scheduler or controller manager on one host. It works while it holds the Lease, and restarts when it loses it."""
+    """A scheduler or controller manager process that takes part in leader election on the host ``master``.
+
+    The component runs only while the process holds the Lease. The process restarts when it loses the Lease.
+    """
 
     def __init__(self, plane: "HAControlPlane", master: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
         self.name = name
         self.master = master
-        self.part: Any = None  # what runs while it leads
+        self.part: Any = None  # the Scheduler or ControllerManager while this process is the leader
         self.link: NetworkLink | None = None
         self.elector: LeaderElector | None = None
         self._plane = plane
-        self._make = make
-        self._place = Place(plane.network, f"{master}/{name}")
-        self._again = 0
+        self._make_component = make
+        self._address = Place(plane.network, f"{master}/{name}")
+        self._restart_timer = 0
         self._start_count = 0
         self._is_paused = False
 
@@ -90,26 +95,27 @@ class Candidate:
         if self.link is not None:
             return
         plane = self._plane
-        plane.network.announce_fault()
+        plane.network.announce_fault()  # any start or stop of a process resumes the timers that ``IdlePlane`` has suspended
         self._start_count += 1
-        self.link = plane.new_link(self._place, self.name)
+        self.link = plane.new_link(self._address, self.name)
         if self._is_paused:  # it lost its Lease while it was paused
             self.link.pause()
-        identity = f"{self.master}_{plane.kernel.rng(f'{self._place.name}/{self._start_count}').uuid()}"
-        self.elector = LeaderElector(plane.kernel, self.link, self.name, identity, self._lead, self._lost, plane.config.election)
+        identity = f"{self.master}_{plane.kernel.rng(f'{self._address.name}/{self._start_count}').uuid()}"
+        election = plane.config.election
+        self.elector = LeaderElector(plane.kernel, self.link, self.name, identity, self._on_elected, self._on_lease_lost, election)
         self.elector.start()
 
     def stop(self, power_lost: bool = False) -> None:
         """End the process."""
         self._plane.network.announce_fault()
-        self._plane.kernel.cancel(self._again)
+        self._plane.kernel.cancel(self._restart_timer)
         if self.elector is not None and self.link is not None:
             self.elector.stop()
             self.link.close()
             if isinstance(self.part, ControllerManager):
                 self.part.stop()
         self.link = self.elector = self.part = None
-        self._place.receiver = None
+        self._address.receiver = None
 
     def pause(self) -> None:
         """Freeze the process."""
@@ -123,16 +129,16 @@ class Candidate:
         if self.link is not None:
             self.link.resume()
 
-    def _lead(self) -> None:
+    def _on_elected(self) -> None:
         assert self.link is not None
-        self.part = self._make(self.link)
+        self.part = self._make_component(self.link)
         self.part.start()
         self._plane.elected(self)
 
-    def _lost(self) -> None:
+    def _on_lease_lost(self) -> None:
         """Exit after losing the Lease, as upstream does, and restart."""
         self.stop()
-        self._again = self._plane.kernel.after(RESTART_NS, self.start)
+        self._restart_timer = self._plane.kernel.after(RESTART_NS, self.start)
 
 
 class HAControlPlane:
@@ -144,13 +150,13 @@ class HAControlPlane:
         self.link_profile = LinkProfile(latency_ns=config.watch_latency_ns // 2, quantum_ns=2 * config.watch_latency_ns)
         self.network = Network(self.kernel, self.link_profile)
         self.audit = audit
-        self.observers: list[Any] = []
-        self.outside = Callables(self.kernel)
-        self.hops: Hops = ()  # of the request being handled
+        self.observers: list[Any] = []  # called on each reconcile; shared by successive controller managers
+        self.outside = Callables(self.kernel)  # the Python functions that serve webhooks and aggregated APIs, shared by all apiservers
+        self.hops: Hops = ()  # the network hops of the request being handled
         self.address = VirtualAddress(self.kernel, BALANCERS[0][0])
         self.hosts = Hosts(self.network, self.link_profile)
         self.links: list[NetworkLink] = []
-        self._last: dict[str, Any] = {}  # component -> the part that led last
+        self._last_leaders: dict[str, Any] = {}  # component name -> the instance that was elected last
         names = [f"master-{number}" for number in range(1, config.control_planes + 1)]
         etcd_hosts = [f"etcd-{number}" for number in range(1, config.etcd_members + 1)] or names
         self.etcd_cluster = EtcdCluster(
@@ -189,21 +195,21 @@ class HAControlPlane:
     # -- building
 
     def _add_master(self, name: str, stacked: bool) -> None:
-        place = f"{name}/kube-apiserver"
+        address = f"{name}/kube-apiserver"
         endpoints = [f"{name}/etcd"] if stacked else self.etcd_cluster.hosts
-        client = self.etcd_cluster.client(f"{place}/etcd-client", endpoints)
-        process = ApiProcess(self.kernel, self.network, place, client, self._make_server, self._told)
+        client = self.etcd_cluster.client(f"{address}/etcd-client", endpoints)
+        process = ApiProcess(self.kernel, self.network, address, client, self._make_server, self._record_hops)
         process.read_leases = self.idle.with_skipped_renewals
         self.apiservers[name] = process
         config = self.config
-        makers: list[tuple[str, Callable[[NetworkLink], Any]]] = [
+        factories: list[tuple[str, Callable[[NetworkLink], Any]]] = [
             ("kube-controller-manager", self._make_controllers),
             ("kube-scheduler", lambda link: Scheduler(self.kernel, link, config.scheduler, plugins=config.scheduler_plugins)),
         ]
-        candidates = [Candidate(self, name, component, make) for component, make in makers]
+        candidates = [Candidate(self, name, component, make) for component, make in factories]
         self.candidates += candidates
         processes = [etcd_process(self.etcd_cluster, name)] if stacked else []
-        processes.append(Process("kube-apiserver", (place, client.host), process.start, process.stop, process.pause, process.resume))
+        processes.append(Process("kube-apiserver", (address, client.host), process.start, process.stop, process.pause, process.resume))
         for each in candidates:
             processes.append(Process(each.name, (f"{name}/{each.name}",), each.start, each.stop, each.pause, each.resume))
         self.hosts.add(name, processes)
@@ -235,12 +241,12 @@ class HAControlPlane:
         self.usage.connect(manager)
         return manager
 
-    def new_link(self, place: Place, user: str) -> NetworkLink:
-        """Open an API client at an address. An earlier client there receives nothing more."""
-        number = place.link_count * LINK_NUMBERS
-        link = NetworkLink(self.kernel, self.network, place.name, user, lambda: self.address.holder, number=number)
-        place.link_count += 1
-        place.receiver = link.receive
+    def new_link(self, address: Place, user: str) -> NetworkLink:
+        """Open an API client at an address. An earlier client at the same address stops receiving messages."""
+        number = address.link_count * LINK_NUMBERS
+        link = NetworkLink(self.kernel, self.network, address.name, user, lambda: self.address.holder, number=number)
+        address.link_count += 1
+        address.receiver = link.receive
         self.links.append(link)
         return link
 
@@ -248,12 +254,12 @@ class HAControlPlane:
         """Open an API client outside the control plane's hosts. Its address is its user name."""
         return self.new_link(Place(self.network, user), user)
 
-    def _told(self, hops: Hops) -> None:
+    def _record_hops(self, hops: Hops) -> None:
         self.hops = hops
 
     def elected(self, candidate: Candidate) -> None:
         """Record the component that a new leader runs."""
-        self._last[candidate.name] = candidate.part
+        self._last_leaders[candidate.name] = candidate.part
 
     # -- components
 
@@ -278,16 +284,16 @@ class HAControlPlane:
     @property
     def controllers(self) -> ControllerManager:
         """The controller manager that leads, or has led last."""
-        return self._part("kube-controller-manager")
+        return self._leading_component("kube-controller-manager")
 
     @property
     def scheduler(self) -> Scheduler:
         """The scheduler that leads, or has led last."""
-        return self._part("kube-scheduler")
+        return self._leading_component("kube-scheduler")
 
-    def _part(self, name: str) -> Any:
+    def _leading_component(self, name: str) -> Any:
         leading = (candidate.part for candidate in self.candidates if candidate.name == name and candidate.part is not None)
-        found = next(leading, None) or self._last.get(name)
+        found = next(leading, None) or self._last_leaders.get(name)
         if found is None:
             raise RuntimeError(f"no {name} has been elected yet; let the cluster run")
         return found
@@ -337,13 +343,13 @@ class HAControlPlane:
         """Whether the cluster is idle: etcd and each Lease have a leader, no request is in flight, and every watch is current."""
         if not self.kernel.quiet or self.etcd_cluster.leader is None:
             return False
-        if any(link.is_waiting or not self._is_heard(link) for link in self.links if not link.is_closed):
+        if any(link.is_waiting or not self._is_watch_current(link) for link in self.links if not link.is_closed):
             return False
         leading = {candidate.name for candidate in self.candidates if candidate.is_leader}
         return len(leading) == len({candidate.name for candidate in self.candidates})
 
-    def _is_heard(self, link: NetworkLink) -> bool:
-        """Whether a client's watch connection is alive and current. If not, the client still has events to receive."""
+    def _is_watch_current(self, link: NetworkLink) -> bool:
+        """Return whether a client has no watch, or its watch is connected to a running, up-to-date apiserver."""
         if link.watching is None:
             return True
         balancer = next(each for each in self.balancers if each.host == self.address.holder)
@@ -351,14 +357,17 @@ class HAControlPlane:
         return any(process.host == backend and process.is_running and self._is_current(process) for process in self.apiservers.values())
 
     def _is_current(self, process: ApiProcess) -> bool:
-        """Whether an apiserver has every write but the renewals of Leases. Raft's messages are background events, also when late."""
+        """Return whether an apiserver has seen every write except Lease renewals.
+
+        An empty event queue does not prove this, because idle detection ignores Raft messages, even delayed ones.
+        """
         store = self._store()
         if process.server is None or process.revision < store.compact_revision:
             return False
         return process.revision >= store.revision or all(each.key.startswith(LEASE_KEYS) for each in store.changes(process.revision))
 
     def via(self) -> str:
-        """The network hops of the request being handled, for a flow."""
+        """Return the network hops of the request being handled, as ``Cluster.follow`` displays them."""
         leader = self.etcd_cluster.leader
         hops = [hop.removesuffix("/kube-apiserver") for hop in self.hops[1:]]
         return " → ".join([*hops, "etcd" if leader is None else f"etcd {leader.name.removesuffix('/etcd')}"])

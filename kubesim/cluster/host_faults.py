@@ -1,4 +1,7 @@
-"""``cluster.hosts``: the hosts of a control plane, whose methods inject and end faults."""
+"""The objects behind ``cluster.hosts``, as in ``cluster.hosts["master-1"].kill()``.
+
+They wrap the control plane's ``Host`` and ``Hosts`` so that every failure goes through the fault injector and appears in its log.
+"""
 
 from collections.abc import Iterable
 from itertools import chain
@@ -9,18 +12,19 @@ from kubesim.cluster.journal import recorded
 from kubesim.faults.contract import Fault
 from kubesim.faults.hosts import Host, Hosts
 
-UNDOES = {"restart": ("fail-host",), "resume": ("pause-host",), "rejoin": ("isolate-host",), "mend": ("cut-link", "slow-host")}
-HEALED = ("partition-hosts", "partition-members", "lossy-links", *(kind for kinds in UNDOES.values() for kind in kinds))
+# The kinds of fault that each repair method of a host ends.
+FAULTS_ENDED_BY = {"restart": ("fail-host",), "resume": ("pause-host",), "rejoin": ("isolate-host",), "mend": ("cut-link", "slow-host")}
+HOST_FAULT_KINDS = ("partition-hosts", "partition-members", "lossy-links", *(kind for kinds in FAULTS_ENDED_BY.values() for kind in kinds))
 
 
 class _Proxy:
-    """Has the attributes of ``plain``, which does the damage without logging it."""
+    """Forwards the attributes that a subclass does not override to ``wrapped``."""
 
-    def __init__(self, cluster: Any, plain: Any) -> None:
-        self._cluster, self._plain = cluster, plain
+    def __init__(self, cluster: Any, wrapped: Any) -> None:
+        self._cluster, self._wrapped = cluster, wrapped
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._plain, name)
+        return getattr(self._wrapped, name)
 
 
 class InjectingHost(_Proxy, Host):
@@ -74,7 +78,7 @@ class InjectingHosts(_Proxy, Hosts):
     """``Hosts`` whose failures are in the cluster's fault log."""
 
     def __getitem__(self, name: str) -> Host:
-        return InjectingHost(self._cluster, self._plain[name])
+        return InjectingHost(self._cluster, self._wrapped[name])
 
     # Both were released with variadic signatures.
     def partition(self, *groups: Iterable[str], **kwargs: Any) -> None:
@@ -88,13 +92,16 @@ class InjectingHosts(_Proxy, Hosts):
 
 @recorded
 def _repair(cluster: Any, name: str, method: str, *arguments: str | None) -> None:
+    """Call the repair ``method`` on the host ``name``, and mark the faults that this undoes as ended."""
+
     def is_undone(fault: Fault) -> bool:
-        found = fault.parameters
-        if fault.kind.name not in UNDOES[method]:
+        parameters = fault.parameters
+        if fault.kind.name not in FAULTS_ENDED_BY[method]:
             return False
         if method == "mend":
-            return {found["host"], found["to"]} == {name, *arguments}
-        return bool(found["host"] == name and arguments in ((), (None,), (found.get("process"),)))
+            return {parameters["host"], parameters["to"]} == {name, *arguments}
+        # Without a process argument, the repair applies to all processes of the host.
+        return bool(parameters["host"] == name and arguments in ((), (None,), (parameters.get("process"),)))
 
     getattr(cluster.parts.hosts.states, method)(name, *arguments)
     cluster.faults.repaired(is_undone)
@@ -103,7 +110,7 @@ def _repair(cluster: Any, name: str, method: str, *arguments: str | None) -> Non
 @recorded
 def _partition(cluster: Any, groups: list[list[str]]) -> None:
     for name in chain(*groups):
-        cluster.parts.hosts.known(name)  # before the earlier partition ends
+        cluster.parts.hosts.known(name)  # raises for an unknown host, before the earlier partition is ended
     cluster.faults.repaired(lambda fault: fault.kind.name == "partition-hosts")
     if groups:
         cluster._begin("partition-hosts", groups=groups)
@@ -112,4 +119,4 @@ def _partition(cluster: Any, groups: list[list[str]]) -> None:
 @recorded
 def _heal(cluster: Any) -> None:
     cluster.parts.hosts.states.heal()
-    cluster.faults.repaired(lambda fault: fault.kind.name in HEALED)
+    cluster.faults.repaired(lambda fault: fault.kind.name in HOST_FAULT_KINDS)

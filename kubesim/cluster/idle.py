@@ -1,11 +1,12 @@
-"""Skips the periodic work of an idle highly available control plane.
+"""Speed up a highly available control plane by skipping its periodic work while it is idle.
 
-Lease renewals, the candidates' polls, health checks, VRRP advertisements and pings repeat for ever, and change nothing while all is well.
-``IdlePlane`` suspends their timers once a round of each has succeeded, and resumes each at its next due time before any other message or
-any fault. So fail-overs take as long as without skipping. The skipped renewals are not written to etcd, but readers see the last one.
+Lease renewals, leader election polls, health checks, VRRP advertisements and pings repeat forever, but change nothing in a healthy cluster.
+Once each has succeeded, ``IdlePlane`` suspends their timers ("sleeps"). Before any other message or fault it resumes each timer at its next
+due time, so fail-overs take exactly as long as without skipping. Skipped renewals are not written to etcd, but readers see a Lease as if
+they had been.
 
-Hosts and processes may be down. Nothing is skipped during a network fault, a disk fault or a pause, or while another client than the
-controller manager watches the Leases of leader election.
+Skipping also works while hosts or processes are down. It is off during a network fault, a disk fault or a pause, and while a client other
+than the controller manager watches the leader election Leases.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -23,7 +24,7 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.cluster.ha import HAControlPlane
 
-CHECK_NS = 370 * MILLISECOND  # no divisor of the periods, so that the checks do not keep meeting a round in flight
+CHECK_NS = 370 * MILLISECOND  # does not divide the other periods, so the check does not always coincide with a periodic request
 LEASE_PREFIX = f"/registry/leases/{NAMESPACE}/".encode()
 
 
@@ -36,9 +37,9 @@ class IdlePlane:
         self._plane = plane
         self._timer = Timer(plane.kernel)
         self._checked_revision = 0
-        self._written_revision = 0  # of the last write that was no renewal
+        self._written_revision = 0  # the store's revision when a write other than a Lease renewal was last noticed
         self._active_ns = 0  # when such a write, or a fault, was last noticed
-        self._holders: dict[str, LeaderElector] = {}  # by the name of the Lease: its holder when the plane last fell asleep
+        self._holders: dict[str, LeaderElector] = {}  # Lease name -> its holder when the timers were last suspended
 
     def start(self) -> None:
         """Begin to skip idle time."""
@@ -46,7 +47,7 @@ class IdlePlane:
         self._timer.start(CHECK_NS, self._check)
 
     def with_skipped_renewals(self, outcome: Any) -> Any:
-        """Return a Lease, or a list of them, as if the skipped renewals had been written; any other response as it is."""
+        """Return a Lease or a list of Leases as if the skipped renewals had been written. Other responses pass through."""
         if not self._holders or not isinstance(outcome, dict):
             return outcome
         if "items" in outcome:
@@ -67,22 +68,22 @@ class IdlePlane:
         self._timer.start(CHECK_NS, self._check)
         if not self.is_enabled:
             return
-        self._note_writes()
+        self._check_for_writes()
         if self._are_elections_steady() and self._is_network_idle() and self._are_servers_idle() and self._are_clients_idle():
             self._sleep()
 
-    def _note_writes(self) -> None:
+    def _check_for_writes(self) -> None:
         store = self._plane.store
         previous, self._checked_revision = self._checked_revision, store.revision
         renewed = {LEASE_PREFIX + candidate.name.encode() for candidate in self._plane.candidates}
         # More changes than Leases since the last check cannot all be renewals, and need not be read.
-        is_few = store.compact_revision <= previous and 0 <= store.revision - previous <= len(renewed)
-        if not is_few or any(change.key not in renewed for change in store.changes(previous)):
+        may_be_only_renewals = store.compact_revision <= previous and 0 <= store.revision - previous <= len(renewed)
+        if not may_be_only_renewals or any(change.key not in renewed for change in store.changes(previous)):
             self._written_revision = store.revision
             self._active_ns = self._plane.kernel.now_ns
 
     def _are_elections_steady(self) -> bool:
-        """Whether each Lease has one holder that all candidates know, and each has had a successful round since the last activity."""
+        """Return whether all candidates agree on each Lease's holder, and have polled successfully since the last activity."""
         electors = self._electors()
         if not all(elector.has_succeeded_since(self._active_ns) for elector in electors):
             return False
@@ -99,7 +100,7 @@ class IdlePlane:
         latency_ns_max = max(plane.link_profile.latency_ns, INSIDE.latency_ns)
         if any(link.profile.latency_ns > latency_ns_max or link.profile.loss for link in plane.network.links.values()):
             return False
-        return not any(link.in_flight for link in self._links())
+        return not any(link.in_flight for link in self._network_links())
 
     def _are_servers_idle(self) -> bool:
         plane, etcd = self._plane, self._plane.etcd_cluster
@@ -129,7 +130,7 @@ class IdlePlane:
 
     def _are_clients_idle(self) -> bool:
         candidates = {candidate.link for candidate in self._plane.candidates}
-        for link in self._open_links():
+        for link in self._open_clients():
             if not link.is_idle or not self._is_connection_intact(link):
                 return False
             if link not in candidates and (link.pings_soon or link.watches(LEASES, NAMESPACE)):
@@ -153,11 +154,11 @@ class IdlePlane:
         self.is_asleep = True
         self._timer.cancel()
         self._holders |= {elector.name: elector for elector in self._electors() if elector.is_leader}
-        for link in self._links():
+        for link in self._network_links():
             link.before_send = self._wake
-        for parts in (self._electors(), self._open_links(), self._balancers()):
-            for part in parts:
-                part.suspend_timers()
+        for components in (self._electors(), self._open_clients(), self._balancers()):
+            for component in components:
+                component.suspend_timers()
         for machine in plane.etcd_cluster.machines.values():
             machine.streams.suspend_timers()
         for process in plane.apiservers.values():
@@ -169,11 +170,11 @@ class IdlePlane:
         plane = self._plane
         self.is_asleep = False
         self._timer.start(CHECK_NS, self._check)
-        for link in self._links():
+        for link in self._network_links():
             link.before_send = None
-        # A candidate's requests keep its connection alive, so its pings move with its rounds.
+        # A candidate's requests keep its connection alive, so its next ping is postponed by the time that its skipped requests cover.
         skipped_ns = {candidate.link: candidate.elector.resume_timers() for candidate in plane.candidates if candidate.elector is not None}
-        for client in self._open_links():
+        for client in self._open_clients():
             client.resume_timers(skipped_ns.get(client))
         for balancer in self._balancers():
             balancer.resume_timers()
@@ -188,10 +189,10 @@ class IdlePlane:
     def _balancers(self) -> list[LoadBalancer]:
         return [balancer for balancer in self._plane.balancers if balancer.is_running]
 
-    def _open_links(self) -> list[NetworkLink]:
+    def _open_clients(self) -> list[NetworkLink]:
         return [link for link in self._plane.links if not link.is_closed]
 
-    def _links(self) -> list[Link]:
-        """The links of the network, but for those between etcd members: ``kubesim.etcd.idle`` deals with them."""
+    def _network_links(self) -> list[Link]:
+        """Return the network's host-to-host links, except those between etcd members, which ``kubesim.etcd.idle`` handles."""
         members = self._plane.etcd_cluster.machines
         return [link for (source, target), link in self._plane.network.links.items() if source not in members or target not in members]

@@ -1,7 +1,8 @@
-"""The journal of the calls that changed a cluster, which ``Cluster.fork`` replays on a new one.
+"""The journal of the calls that changed a cluster, which ``Cluster.fork`` replays on a new cluster.
 
-Each call is recorded with the kernel's position (events dispatched, time). Runs are not recorded: the replay advances the kernel to the
-position of the next call. So predicates and callbacks are not run again; the calls that they made are in the journal.
+Each call is recorded with the position of the kernel (the simulation's event loop): its count of dispatched events and its time. The
+``run_*`` calls are not recorded; the replay just advances the kernel to the position of the next call. Predicates and callbacks are
+therefore not run again, but the calls that they made are in the journal.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -16,7 +17,7 @@ from kubesim.process.current import check_alive
 
 CALLS_MAX = 200_000
 Method = TypeVar("Method", bound=Callable[..., Any])
-Part = TypeVar("Part")
+Component = TypeVar("Component")
 
 
 class Call(NamedTuple):
@@ -30,13 +31,13 @@ class Call(NamedTuple):
 
 
 class Journal:
-    """The calls made on one cluster. ``obstacle`` says why it cannot be replayed, if so."""
+    """The calls made on one cluster. ``obstacle`` is the reason why they cannot be replayed, or empty if they can."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._calls: list[Call] = []
         self._in_call = False
-        self._lineage: tuple[object, ...] = (object(),)  # a token for each ancestor, and last for this journal
+        self._lineage: tuple[object, ...] = (object(),)  # a unique token for each cluster that this one was forked from, then its own
         self.obstacle = ""
 
     def abandon(self, obstacle: str) -> None:
@@ -45,14 +46,18 @@ class Journal:
         self._calls.clear()
 
     def record(self, function: Callable[..., Any], bound: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """Call ``bound``, and note that ``function`` does the same to another cluster. Nested and simulated calls are not noted."""
+        """Call ``bound`` and record the call, to be replayed as ``function(cluster, *args, **kwargs)``.
+
+        Calls made inside another recorded call or inside a kernel event are not recorded, because the replay repeats them anyway.
+        """
         check_alive()
         caller = CALLER.get()
         if caller is not None and self._lineage[-1] in caller.journal._lineage[:-1]:
             raise ForkError("a callback of a fork changes the parent cluster; use the cluster that the callback receives")
         if self._in_call or self.obstacle or self._kernel.is_running:
             return bound(*args, **kwargs)
-        args, kwargs = tuple(map(_kept, args)), {name: _kept(value) for name, value in kwargs.items()}
+        args = tuple(map(_copy_argument, args))
+        kwargs = {name: _copy_argument(value) for name, value in kwargs.items()}
         self._calls.append(Call(self._kernel.dispatched_count, self._kernel.now_ns, function, args, kwargs))
         if len(self._calls) > CALLS_MAX:
             self.abandon(f"more than {CALLS_MAX:,} calls have changed it")
@@ -62,15 +67,15 @@ class Journal:
         finally:
             self._in_call = False
 
-    def track(self, part: Part, locate: Callable[[Any], Any], *methods: str) -> Part:
+    def track(self, component: Component, locate: Callable[[Any], Any], *methods: str) -> Component:
         """Record calls of some methods of an object that the cluster hands out; ``locate`` finds its counterpart in another cluster."""
         for name in methods:
-            if name not in vars(part):
-                setattr(part, name, partial(self.record, partial(_call_part, locate, name), getattr(part, name)))
-        return part
+            if name not in vars(component):
+                setattr(component, name, partial(self.record, partial(_call_component, locate, name), getattr(component, name)))
+        return component
 
     def replay(self, cluster: Any) -> None:
-        """Bring a new cluster of the same configuration to this one's state. Raises ForkError if it arrives elsewhere."""
+        """Bring a new cluster with the same configuration to this cluster's state. Raises ForkError if its history turns out different."""
         kernel = cluster.kernel
         cluster.journal._lineage = (*self._lineage, object())
         for call in self._calls:
@@ -95,16 +100,18 @@ def recorded(method: Method) -> Method:
     return cast(Method, call)
 
 
-def _kept(value: Any) -> Any:
-    """An argument that later changes by the caller do not reach."""
+def _copy_argument(value: Any) -> Any:
+    """Copy an argument, so that the caller's later changes do not affect the journal."""
     if isinstance(value, Iterator):
         return list(value)
     if isinstance(value, Mapping):
-        return {key: _kept(item) for key, item in value.items()}
-    return [_kept(item) for item in value] if isinstance(value, list) else set(value) if isinstance(value, set) else value
+        return {key: _copy_argument(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_copy_argument(item) for item in value]
+    return set(value) if isinstance(value, set) else value
 
 
-def _call_part(locate: Callable[[Any], Any], name: str, cluster: Any, /, *args: Any, **kwargs: Any) -> None:
+def _call_component(locate: Callable[[Any], Any], name: str, cluster: Any, /, *args: Any, **kwargs: Any) -> None:
     getattr(locate(cluster), name)(*args, **kwargs)
 
 

@@ -1,4 +1,4 @@
-"""The kubelets of a cluster, with the CSI interface that serves their volumes."""
+"""Build a cluster's simulated kubelets from its configuration, with the CSI plugin that mounts their volumes."""
 
 from dataclasses import replace
 
@@ -12,9 +12,9 @@ from kubesim.kubelet.kubelets import Kubelets
 
 
 def make_kubelets(config: ClusterConfig, kernel: Kernel, link: Link) -> Kubelets:
-    """Kubelets that are not started yet, and have no nodes."""
+    """Return a ``Kubelets`` that uses the API client ``link``. It is not started and has no nodes yet."""
     factory = InformerFactory(link)
-    volumes = CsiPlugin(kernel, factory, lambda node: kubelets.nodes.get(node)).plugins  # noqa: PLW0108 - they are made below
+    volumes = CsiPlugin(kernel, factory, lambda node: kubelets.nodes.get(node)).plugins  # noqa: PLW0108 - kubelets is bound below
     settings = config.kubelet or KubeletConfig()
     settings = replace(settings, model=config.model or settings.model, volume_plugins={**volumes, **settings.volume_plugins})
     kubelets = Kubelets(kernel, link, settings, factory)

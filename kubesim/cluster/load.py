@@ -1,4 +1,4 @@
-"""The methods of ``Cluster`` that put load on workloads and count their replicas."""
+"""``Cluster.set_demand``, which puts simulated load on a workload, and the warnings about load that no autoscaler reacts to."""
 
 from collections.abc import Mapping
 from functools import cached_property
@@ -16,14 +16,15 @@ from kubesim.workload.amounts import Amount, DemandSource, Function, Steps, read
 
 
 class Load:
-    """The part of ``Cluster`` that knows the demand on workloads."""
+    """Adds ``set_demand`` to ``Cluster``."""
 
     parts: ControlPlane
     start_ns: int
 
     @cached_property
     def _replicas(self) -> Replicas:
-        """Counts from its first use on: from the start in a cluster that records."""
+        """The counter of each workload's replicas. It starts counting on first access, which is at start-up if the cluster records results.
+        """
         kernel, kubelets, apiserver = self.parts.kernel, self.parts.kubelets, self.parts.apiserver
         replicas = Replicas(kernel.now_ns, apiserver.peek_all, [name for name in kubelets.nodes if not kubelets.is_reachable(name)])
         apiserver.audit.append(replicas)
@@ -45,17 +46,18 @@ class Load:
         """Put a load on a workload, which its ready replicas share equally: ``set_demand("Deployment", "web", cpu=3)``.
 
         A demand is a number or a quantity; a function of ``virtual_seconds``, which is called every 15 seconds; or a time series: pairs
-        of a time and a value, a table, or a file. It replaces the workload's earlier demand for that metric, and adds to what
-        annotations and Behaviors say. HorizontalPodAutoscalers, the metrics API and eviction see it.
+        of a time and a value, a table, or a file. It replaces the workload's earlier demand for that metric, and is added to the usage
+        set by annotations and Behavior objects. HorizontalPodAutoscalers, the metrics API and eviction see it.
 
         Args:
             kind: Deployment, StatefulSet, DaemonSet, ReplicaSet or ReplicationController.
             name: The workload's name.
             namespace: Its namespace.
-            cpu: Cores in all.
-            memory: Bytes in all.
+            cpu: Total cores.
+            memory: Total bytes.
             metrics: Custom and external metrics by name, such as ``{"requests_per_second": 900}``.
-            capacity: What one replica can serve of a metric, for unserved demand. Default: its limit, else its request, else no bound.
+            capacity: How much of each metric one replica can serve; the rest is reported as unserved. Default: its limit, else its
+                request, else unlimited.
             container: The container that does the work. Default: the first.
 
         Raises:
@@ -73,11 +75,12 @@ class Load:
         for metric, amount in (capacity or {}).items():
             if metric not in sources:
                 raise ValueError(f"capacity has {metric!r}, which has no demand here; expected {', '.join(sources)}")
-            capacities[metric] = _capacity(metric, amount)
+            capacities[metric] = _parse_capacity(metric, amount)
         key = self._workload_key(kind, name, namespace, container)
         self._set_demand(key, {metric: read_demand(metric, source) for metric, source in sources.items()}, capacities, container)
 
     def _workload_key(self, kind: str, name: str, namespace: str, container: str) -> Key:
+        """Check the arguments of ``set_demand``, and return the workload as (namespace, kind, name)."""
         apiserver = self.parts.apiserver
         resource = resource_of(apiserver, kind).name
         if resource not in WORKLOADS:
@@ -85,7 +88,8 @@ class Load:
         workload = apiserver.peek(resource, namespace, name)
         if workload is None:
             raise not_found(resource, name)
-        if resource == "replicasets.apps" and (owner := controller_of(workload)) is not None and owner["kind"] == "Deployment":
+        owner = controller_of(workload) if resource == "replicasets.apps" else None
+        if owner is not None and owner["kind"] == "Deployment":
             raise ValueError(f"ReplicaSet {name} belongs to a Deployment; expected the demand on Deployment {owner['name']}")
         names = [each["name"] for each in workload["spec"]["template"]["spec"]["containers"]]
         if container and container not in names:
@@ -101,31 +105,34 @@ class Load:
         self.parts.usage.changed(None)
 
     def _demand_warnings(self) -> list[Problem]:
-        return [*self._unread_metrics(), *self._failing_autoscalers()]
+        return [*self._unused_metric_warnings(), *self._failing_autoscaler_warnings()]
 
-    def _failing_autoscalers(self) -> list[Problem]:
+    def _failing_autoscaler_warnings(self) -> list[Problem]:
         """A warning for each HorizontalPodAutoscaler that cannot get the metrics of a workload with a demand."""
-        loaded = {key for key, _ in self.parts.usage.demands}
+        workloads_with_demand = {key for key, _ in self.parts.usage.demands}
         found = []
-        for autoscaler in self.parts.apiserver.peek_all(AUTOSCALERS) if loaded else ():
+        for autoscaler in self.parts.apiserver.peek_all(AUTOSCALERS) if workloads_with_demand else ():
             metadata, target = autoscaler["metadata"], autoscaler["spec"]["scaleTargetRef"]
-            if (metadata["namespace"], target["kind"], target["name"]) in loaded:
+            if (metadata["namespace"], target["kind"], target["name"]) in workloads_with_demand:
                 conditions = (autoscaler.get("status") or {}).get("conditions") or ()
                 messages = [each["message"] for each in conditions if each.get("reason", "").startswith("FailedGet")]
                 found += [Problem("demand", f"HorizontalPodAutoscaler {metadata['name']} cannot scale: {text}") for text in messages]
         return found
 
-    def _unread_metrics(self) -> list[Problem]:
+    def _unused_metric_warnings(self) -> list[Problem]:
         """A warning for each custom metric that has a demand and that no HorizontalPodAutoscaler names."""
         custom = [(key, metric) for key, metric in self.parts.usage.demands if metric not in ("cpu", "memory")]
         autoscalers = self.parts.apiserver.peek_all(AUTOSCALERS) if custom else ()
         sources = ((each["metadata"]["namespace"], source_of(metric)) for each in autoscalers for metric in each["spec"].get("metrics", ()))
-        read = {(namespace, source["metric"]["name"]) for namespace, source in sources if "metric" in source}
-        unread = [(key, metric) for key, metric in custom if (key[0], metric) not in read]
-        return [Problem("demand", f"no HorizontalPodAutoscaler reads the metric {metric!r} of {key[1]} {key[2]}") for key, metric in unread]
+        used = {(namespace, source["metric"]["name"]) for namespace, source in sources if "metric" in source}
+        return [
+            Problem("demand", f"no HorizontalPodAutoscaler reads the metric {metric!r} of {kind} {name}")
+            for (namespace, kind, name), metric in custom
+            if (namespace, metric) not in used
+        ]
 
 
-def _capacity(metric: str, value: Amount) -> float:
+def _parse_capacity(metric: str, value: Amount) -> float:
     try:
         return read_amount(value)
     except ValueError as error:

@@ -23,7 +23,7 @@ WINDOW = "15s"
 KINDS = {"nodes": "NodeMetrics", "pods": "PodMetrics"}
 
 
-class Objects(Protocol):
+class ObjectSource(Protocol):
     """The part of an apiserver that the backend reads."""
 
     kernel: Kernel
@@ -33,80 +33,84 @@ class Objects(Protocol):
 
 
 class MetricsApi:
-    """A function that serves the API, to be registered for its ``PATH``."""
+    """A callable that serves the API in place of a real metrics server. The cluster registers it for ``PATH``."""
 
-    def __init__(self, objects: Objects, usage: Usage | None = None) -> None:
+    def __init__(self, objects: ObjectSource, usage: Usage | None = None) -> None:
         self.usage = usage or Usage()
         self._objects = objects
 
     def __call__(self, request: Mapping[str, Any]) -> Object:
         """Answer a request. Raises ApiError 404 or 405."""
-        rest = request["path"].removeprefix(PATH).strip("/").split("/")
-        if rest == [""]:
+        segments = request["path"].removeprefix(PATH).strip("/").split("/")
+        if segments == [""]:
             entries = [
                 {"name": plural, "singularName": "", "namespaced": plural == "pods", "kind": kind, "verbs": ["get", "list"]}
                 for plural, kind in KINDS.items()
             ]
             return {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": f"{GROUP}/{VERSION}", "resources": entries}
         namespace = ""
-        if rest[0] == "namespaces" and len(rest) > 2:
-            namespace, rest = rest[1], rest[2:]
-        if rest[0] not in KINDS or len(rest) > 2:
+        if segments[0] == "namespaces" and len(segments) > 2:
+            namespace, segments = segments[1], segments[2:]
+        if segments[0] not in KINDS or len(segments) > 2:
             raise no_such_resource()
         if request["method"] != "GET" or "watch" in request["query"]:
             raise no_such_method()
-        return self._answer(rest[0], namespace, rest[1] if len(rest) > 1 else "", request["query"])
+        return self._get_or_list(segments[0], namespace, segments[1] if len(segments) > 1 else "", request["query"])
 
-    def _answer(self, plural: str, namespace: str, name: str, query: Mapping[str, str]) -> Object:
+    def _get_or_list(self, plural: str, namespace: str, name: str, query: Mapping[str, str]) -> Object:
         matches = selectors.parse(query.get("labelSelector", "")).matches
-        listed = self._objects.peek_all(plural, namespace)
-        found = [obj for obj in listed if matches(labels_of(obj)) and name in ("", obj["metadata"]["name"])]
+        candidates = self._objects.peek_all(plural, namespace)
+        found = [obj for obj in candidates if matches(labels_of(obj)) and name in ("", obj["metadata"]["name"])]
         if plural == "pods":
-            items = [self._shown(pod, "PodMetrics", {"containers": self._containers(pod)}) for pod in found if _runs(pod)]
+            running = filter(_is_running, found)
+            items = [self._metrics_object(pod, "PodMetrics", {"containers": self._container_metrics(pod)}) for pod in running]
         else:
-            used = self._used_by_nodes()
-            items = [self._shown(node, "NodeMetrics", {"usage": quantities(used.get(node["metadata"]["name"], {}))}) for node in found]
+            used = self._usage_by_node()
+            items = []
+            for node in found:
+                usage = quantities(used.get(node["metadata"]["name"], {}))
+                items.append(self._metrics_object(node, "NodeMetrics", {"usage": usage}))
         if not name:
             return {"kind": f"{KINDS[plural]}List", "apiVersion": f"{GROUP}/{VERSION}", "metadata": {}, "items": items}
         if not items:
             raise not_found(f"{KINDS[plural].lower()}.{GROUP}", f"{namespace}/{name}" if namespace else name)
         return items[0]
 
-    def _shown(self, obj: Object, kind: str, usage: Object) -> Object:
+    def _metrics_object(self, obj: Object, kind: str, usage: Object) -> Object:
         now = format_time(self._objects.kernel.now_ns)
         metadata = {key: obj["metadata"][key] for key in ("name", "namespace", "labels") if key in obj["metadata"]}
         head = {"kind": kind, "apiVersion": f"{GROUP}/{VERSION}", "metadata": {**metadata, "creationTimestamp": now}}
         return {**head, "timestamp": now, "window": WINDOW, **usage}
 
-    def _containers(self, pod: Object) -> list[Object]:
-        used, containers = self._used(pod), pod["spec"]["containers"]
+    def _container_metrics(self, pod: Object) -> list[Object]:
+        used, containers = self._usage_by_container(pod), pod["spec"]["containers"]
         return [{"name": each["name"], "usage": quantities(used.get(each["name"], {}))} for each in containers]
 
-    def _used(self, pod: Object) -> Mapping[str, Mapping[str, int]]:
-        """Millicores and bytes, by container and resource."""
+    def _usage_by_container(self, pod: Object) -> Mapping[str, Mapping[str, int]]:
+        """Return a Pod's usage as container -> resource -> amount, in millicores and bytes."""
         found: dict[str, dict[str, int]] = {}
-        for resource, unit in (("cpu", 1), ("memory", 1000)):
+        for resource, unit in (("cpu", 1), ("memory", 1000)):  # samples are in thousandths
             for container, sample in self.usage.samples(pod, resource, self._objects.kernel.now_ns).items():
                 found.setdefault(container, {})[resource] = sample.value() // unit
         return found
 
-    def _used_by_nodes(self) -> Mapping[str, Mapping[str, int]]:
-        """What the Pods of each node use. O(Pods)."""
+    def _usage_by_node(self) -> Mapping[str, Mapping[str, int]]:
+        """Return the total usage of each node's Pods as node -> resource -> amount. O(Pods)."""
         found: dict[str, dict[str, int]] = {}
         for pod in self._objects.peek_all("pods"):
-            if _runs(pod):
+            if _is_running(pod):
                 usage = found.setdefault(pod["spec"]["nodeName"], {})
-                for amounts in self._used(pod).values():
+                for amounts in self._usage_by_container(pod).values():
                     for name, amount in amounts.items():
                         usage[name] = usage.get(name, 0) + amount
         return found
 
 
-def _runs(pod: Object) -> bool:
+def _is_running(pod: Object) -> bool:
     return (pod.get("status") or {}).get("phase") == "Running"
 
 
 def quantities(usage: Mapping[str, int]) -> Object:
-    """Millicores and bytes as a metrics server writes them."""
+    """Format millicores and bytes as a metrics server does, in nanocores and KiB."""
     cpu, memory = usage.get("cpu", 0), usage.get("memory", 0)
     return {"cpu": f"{cpu * 1_000_000}n" if cpu else "0", "memory": f"{memory // 1024}Ki" if memory else "0"}

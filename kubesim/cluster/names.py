@@ -22,7 +22,7 @@ def _by_kind(resources: Mapping[str, Resource]) -> dict[str, Resource]:
 
 
 def resource_of(apiserver: ApiClient, word: str) -> Resource:
-    """The resource called ``word``, in any case; ValueError that names the nearest kinds when there is none."""
+    """Return the resource called ``word``, ignoring case. Raises a ValueError that suggests similar kinds if there is none."""
     registry = apiserver.registry
     found = registry.by_name.get(word) or _by_kind(registry.built_in).get(word)
     if found is not None:
@@ -33,11 +33,11 @@ def resource_of(apiserver: ApiClient, word: str) -> Resource:
         if lowered.removesuffix(f".{kind.group}") in (kind.plural, kind.singular, kind.kind.lower(), *kind.short_names):
             return resource
     known = {resource.kind.kind for resource in apiserver.registry.by_name.values()}
-    raise ValueError(f"there is no kind called {word!r}; expected {_nearest(word, known)}")
+    raise ValueError(f"there is no kind called {word!r}; expected {_suggest_kinds(word, known)}")
 
 
 def stored_name(apiserver: ApiClient, word: str) -> str:
-    """The name of the resource called ``word``. A name with a group may be that of a resource that is not served yet."""
+    """Return the name of the resource called ``word``. An unknown name with a group is returned as is: its CRD may be installed later."""
     try:
         return resource_of(apiserver, word).name
     except ValueError:
@@ -47,7 +47,7 @@ def stored_name(apiserver: ApiClient, word: str) -> str:
 
 
 def unknown_kind(apiserver: ApiClient, item: Item) -> Problem:
-    """The problem of an object whose kind is not served: a misspelt kind, or a kind in another apiVersion."""
+    """Return the error for a manifest object whose kind is not served, with a hint at the likely cause."""
     api_version, kind = item.object["apiVersion"], item.object["kind"]
     group = api_version.rpartition("/")[0]
     if group == "kustomize.config.k8s.io":
@@ -63,9 +63,9 @@ def unknown_kind(apiserver: ApiClient, item: Item) -> Problem:
     if advice := GATED_KINDS.get((group, kind)):
         return item.problem("kind", f'no kind "{kind}" in version "{api_version}" without its feature gate; {advice}')
     known = {each.kind.kind for each in apiserver.registry.by_name.values()}
-    return item.problem("kind", f'no kind "{kind}" in version "{api_version}"; expected {_nearest(kind, known)}')
+    return item.problem("kind", f'no kind "{kind}" in version "{api_version}"; expected {_suggest_kinds(kind, known)}')
 
 
-def _nearest(word: str, known: set[str]) -> str:
+def _suggest_kinds(word: str, known: set[str]) -> str:
     close = [kind for kind in sorted(known) if kind.lower() == word.lower()] or get_close_matches(word, sorted(known), 3, 0.6)
     return " or ".join(close) if close else "a kind of Kubernetes v1.36 such as Deployment"

@@ -1,4 +1,4 @@
-"""Trace a connection through a cluster: DNS, kube-proxy, NetworkPolicies, the links between nodes, and the listening container.
+"""``Cluster.connect`` traces a connection through DNS, kube-proxy, NetworkPolicies, the links between nodes, and the listening container.
 
 No packet is sent. The path is computed from the current kube-proxy rules, policies and containers. The network is built on first use,
 so a cluster that never needs it has no watches for it.
@@ -20,11 +20,11 @@ from kubesim.proxy.proxies import Proxies
 from kubesim.proxy.route import ACCEPT, DROP, PASS, REJECT, Flow, Route
 from kubesim.types import Object
 
-PORTS = {"http": 80, "https": 443}
-SCHEMES = {"http": "TCP", "https": "TCP", "tcp": "TCP", "udp": "UDP", "sctp": "SCTP"}
+DEFAULT_PORTS = {"http": 80, "https": 443}
+PROTOCOL_BY_SCHEME = {"http": "TCP", "https": "TCP", "tcp": "TCP", "udp": "UDP", "sctp": "SCTP"}
 CONNECTED, REFUSED, TIMED_OUT, NO_SUCH_HOST = "connected", "refused", "timed out", "no such host"
-OUTSIDE_IP = "203.0.113.1"  # an address of the world outside (RFC 5737)
-OUTSIDE_LATENCY_NS = MILLISECOND
+EXTERNAL_CLIENT_IP = "203.0.113.1"  # the source address of clients outside the cluster; reserved by RFC 5737
+EXTERNAL_LATENCY_NS = MILLISECOND
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,8 +51,8 @@ class Connection:
         return self.outcome == CONNECTED
 
 
-class _End(Exception):
-    """An attempt has ended before it was connected."""
+class _ConnectionFailed(Exception):
+    """Raised when a connection attempt fails. ``hop`` describes the step at which it failed."""
 
     def __init__(self, outcome: str, hop: str) -> None:
         self.outcome, self.hop = outcome, hop
@@ -67,7 +67,7 @@ class Networking:
         self._factory = InformerFactory(parts.link("kube-proxy"))
         self.proxies = Proxies(parts.kernel, self._factory.link, proxy_mode, self._factory)
         self._pods = self._factory.informer("pods")
-        self._pods.add_index("address", _addresses)
+        self._pods.add_index("address", _pod_addresses)
         self._nodes = self._factory.informer("nodes")
         self._nodes.add_index("address", _node_addresses)
         self._policies = self._factory.informer("networkpolicies.networking.k8s.io")
@@ -77,85 +77,90 @@ class Networking:
         self._factory.start()
         parts.wait(lambda: self._factory.synced)
 
-    # -- questions --
+    # -- queries --
 
     def resolve(self, name: str, namespace: str = "default") -> Answer:
         """Resolve a name as a Pod of ``namespace`` does. Raises NameNotFound. O(EndpointSlices)."""
         return Zone(self._services.objects, self._slices.objects.values()).resolve(name, namespace)
 
     def can_connect(self, source: str, destination: str, port: int, protocol: str = "TCP") -> Verdict:
-        """Whether a packet of one Pod reaches another's address: links, nodes and policies; not whether a container listens there.
+        """Return whether links, nodes and NetworkPolicies let one Pod reach another. Whether a container listens there is not checked.
 
         Pods are ``namespace/name`` (or a name in ``default``). Raises ApiError 404, and ValueError for a Pod without an address.
         """
-        one, other = self._pod_peer(source), self._pod_peer(destination)
-        for stop in self._obstacles(one, other, port, protocol):
-            return Verdict(False, stop.hop)
+        sender, receiver = self._pod_peer(source), self._pod_peer(destination)
+        for failure in self._path_failures(sender, receiver, port, protocol):
+            return Verdict(False, failure.hop)
         return Verdict(True)
 
     def connect(self, source: str | None, url: str) -> Connection:
-        """Try to connect from a Pod (``None``: from outside the cluster) to ``http://service:port``, an address, ``tcp://…`` or ``udp://…``.
+        """Try to connect from a Pod to ``http://service:port``, an IP address, ``tcp://…`` or ``udp://…``.
 
-        Raises ApiError 404 for an unknown Pod and ValueError for a URL that is none. A Service with several endpoints sends each attempt
-        where its kube-proxy's mode decides.
+        ``source`` is None for a client outside the cluster. For a Service with several endpoints, the kube-proxy mode chooses one on each
+        attempt. Raises ApiError 404 for an unknown Pod, and ValueError for an invalid URL.
         """
         protocol, host, port = parse_url(url)
-        peer = Peer(OUTSIDE_IP) if source is None else self._pod_peer(source)
+        peer = Peer(EXTERNAL_CLIENT_IP) if source is None else self._pod_peer(source)
         hops: list[str] = []
         try:
-            ip = self._address(host, peer, hops)
-            return self._travel(peer, ip, protocol, port, hops)
-        except _End as end:
-            return Connection(end.outcome, (*hops, end.hop))
+            ip = self._resolve_host(host, peer, hops)
+            return self._route(peer, ip, protocol, port, hops)
+        except _ConnectionFailed as failure:
+            return Connection(failure.outcome, (*hops, failure.hop))
 
     # -- the path --
 
-    def _address(self, host: str, peer: Peer, hops: list[str]) -> str:
+    def _resolve_host(self, host: str, peer: Peer, hops: list[str]) -> str:
         if all(part.isdigit() for part in host.split(".")):
             return host
         if peer.pod is None:
-            raise _End(NO_SUCH_HOST, f"{host}: cluster DNS names do not resolve outside the cluster")
+            raise _ConnectionFailed(NO_SUCH_HOST, f"{host}: cluster DNS names do not resolve outside the cluster")
         try:
             answer = self.resolve(host, peer.namespace)
         except NameNotFound as error:
-            raise _End(NO_SUCH_HOST, str(error)) from None
+            raise _ConnectionFailed(NO_SUCH_HOST, str(error)) from None
         if not answer.addresses:
-            raise _End(NO_SUCH_HOST, f"{answer.name} is an alias of {answer.cname}, which is outside the cluster")
-        address = answer.addresses[self._draw(len(answer.addresses))] if len(answer.addresses) > 1 else answer.addresses[0]
+            raise _ConnectionFailed(NO_SUCH_HOST, f"{answer.name} is an alias of {answer.cname}, which is outside the cluster")
+        address = answer.addresses[self._random_index(len(answer.addresses))] if len(answer.addresses) > 1 else answer.addresses[0]
         hops.append(f"dns: {answer.name} is {address}")
         return address
 
-    def _travel(self, peer: Peer, ip: str, protocol: str, port: int, hops: list[str]) -> Connection:
+    def _route(self, peer: Peer, ip: str, protocol: str, port: int, hops: list[str]) -> Connection:
         node = peer.node or self._entry_node(ip, protocol, port)
         if node:
-            ip, port = self._proxied(node, peer, ip, protocol, port, hops)
+            ip, port = self._apply_proxy(node, peer, ip, protocol, port, hops)
         target_node = self._node_of_address(ip)
         if target_node and target_node != node and not self._pods.indexed("address", ip):
-            self._cross(node or "outside", target_node)
-            ip, port = self._proxied(target_node, peer, ip, protocol, port, hops)  # a node port of another node
+            self._check_node_link(node or "outside", target_node)
+            ip, port = self._apply_proxy(target_node, peer, ip, protocol, port, hops)  # a node port of another node
         destination = self._listener(ip, port, protocol)
-        for stop in self._obstacles(peer, destination, port, protocol):
-            raise stop
+        for failure in self._path_failures(peer, destination, port, protocol):
+            raise failure
         if destination.pod is None and not destination.node:
-            raise _End(TIMED_OUT, self._nobody(ip, port))
-        name = _name(destination.pod)
+            raise _ConnectionFailed(TIMED_OUT, self._describe_unknown_address(ip, port))
+        name = _pod_key(destination.pod)
         _check_listens(destination, port, protocol)
-        latency = self.links.latency_ns(peer.node, destination.node) if peer.node else OUTSIDE_LATENCY_NS
+        latency = self.links.latency_ns(peer.node, destination.node) if peer.node else EXTERNAL_LATENCY_NS
         hops.append(f"{name or destination.node} answers on {ip}:{port}")
         return Connection(CONNECTED, tuple(hops), ip, port, name, latency)
 
-    def _proxied(self, node: str, peer: Peer, ip: str, protocol: str, port: int, hops: list[str]) -> tuple[str, int]:
+    def _apply_proxy(self, node: str, peer: Peer, ip: str, protocol: str, port: int, hops: list[str]) -> tuple[str, int]:
+        """Apply the kube-proxy rules of ``node``, and return the destination IP address and port after translation."""
         found: Route = self.proxies.route(node, Flow(peer.ip, ip, protocol, port, peer.pod is not None or bool(peer.node)))
         if found.verdict == PASS:
             return ip, port
         if found.verdict in (REJECT, DROP):
-            raise _End(REFUSED if found.verdict == REJECT else TIMED_OUT, f"kube-proxy on {node}: {found.why}")
+            raise _ConnectionFailed(REFUSED if found.verdict == REJECT else TIMED_OUT, f"kube-proxy on {node}: {found.why}")
         assert found.verdict == ACCEPT and found.backend is not None and found.rule is not None
         hops.append(f"kube-proxy on {node}: {found.rule.port.name} ({found.rule.kind}) picks {found.backend.address}")
         return found.backend.ip, found.backend.port
 
     def _entry_node(self, ip: str, protocol: str, port: int) -> str:
-        """The entry node of external traffic: the one with the address; for a load balancer, a ready one (with local endpoints)."""
+        """Return the node at which external traffic to ``ip`` enters the cluster, or "".
+
+        This is the node with that address or, for a load balancer or external IP, a random running node. With the traffic policy Local,
+        only nodes with a local endpoint qualify.
+        """
         node = self._node_of_address(ip)
         if node:
             return node
@@ -164,36 +169,36 @@ class Networking:
             if any(each.get("ip") == ip for each in ingress) or ip in (service["spec"].get("externalIPs") or ()):
                 ready = [name for name in self._nodes.objects if self._is_up(name)]
                 if service["spec"].get("externalTrafficPolicy") == "Local":
-                    ready = [name for name in ready if self._has_local(name, ip, protocol, port)]
-                return ready[self._draw(len(ready))] if ready else ""
+                    ready = [name for name in ready if self._has_local_endpoint(name, ip, protocol, port)]
+                return ready[self._random_index(len(ready))] if ready else ""
         return ""
 
-    def _has_local(self, node: str, ip: str, protocol: str, port: int) -> bool:
+    def _has_local_endpoint(self, node: str, ip: str, protocol: str, port: int) -> bool:
         rule = self.proxies.table(node).find(ip, protocol, port)
         return rule is not None and bool(rule.usable.local)
 
-    def _obstacles(self, one: Peer, other: Peer, port: int, protocol: str) -> Iterator[_End]:
-        """Yield what stops a packet, in the order of its path."""
-        if one.node and not self._is_up(one.node):
-            yield _End(TIMED_OUT, f"node {one.node} is down")
-        if other.node and not self._is_up(other.node):
-            yield _End(TIMED_OUT, f"node {other.node} is down")
-        if one.node and other.node and self._is_cut(one.node, other.node):
-            yield _End(TIMED_OUT, f"the link between {one.node} and {other.node} is cut")
-        verdict = check(self._policies.objects.values(), self._namespaces.objects, one, other, port, protocol)
+    def _path_failures(self, sender: Peer, receiver: Peer, port: int, protocol: str) -> Iterator[_ConnectionFailed]:
+        """Yield each reason why a packet is dropped, in the order in which it would meet them."""
+        if sender.node and not self._is_up(sender.node):
+            yield _ConnectionFailed(TIMED_OUT, f"node {sender.node} is down")
+        if receiver.node and not self._is_up(receiver.node):
+            yield _ConnectionFailed(TIMED_OUT, f"node {receiver.node} is down")
+        if sender.node and receiver.node and self._is_cut(sender.node, receiver.node):
+            yield _ConnectionFailed(TIMED_OUT, f"the link between {sender.node} and {receiver.node} is cut")
+        verdict = check(self._policies.objects.values(), self._namespaces.objects, sender, receiver, port, protocol)
         if not verdict.allowed:
-            yield _End(TIMED_OUT, verdict.why)
+            yield _ConnectionFailed(TIMED_OUT, verdict.why)
 
-    def _cross(self, source: str, destination: str) -> None:
+    def _check_node_link(self, source: str, destination: str) -> None:
         if not self._is_up(destination):
-            raise _End(TIMED_OUT, f"node {destination} is down")
+            raise _ConnectionFailed(TIMED_OUT, f"node {destination} is down")
         if self._is_cut(source, destination):
-            raise _End(TIMED_OUT, f"the link between {source} and {destination} is cut")
+            raise _ConnectionFailed(TIMED_OUT, f"the link between {source} and {destination} is cut")
 
     def _is_cut(self, source: str, destination: str) -> bool:
         return self.links.is_cut(source, destination) or self.links.is_cut(destination, source)
 
-    def _nobody(self, ip: str, port: int) -> str:
+    def _describe_unknown_address(self, ip: str, port: int) -> str:
         for key, service in self._services.objects.items():
             if service["spec"].get("clusterIP") == ip:
                 return f"{ip} is the address of Service {key}, which has no port {port}"
@@ -212,10 +217,10 @@ class Networking:
         return Peer(ip, None if pod["spec"].get("hostNetwork") else pod, pod["spec"]["nodeName"])
 
     def _listener(self, ip: str, port: int, protocol: str) -> Peer:
-        """The owner of an address. Of several hostNetwork Pods on a node's address, it is the one with the port."""
+        """Return the Pod or node that owns an address. Among hostNetwork Pods, choose the one that declares the port."""
         pods = [pod for pod in self._pods.indexed("address", ip).values() if pod["status"].get("phase") == "Running"]
         for pod in pods:
-            if not pod["spec"].get("hostNetwork") or (port, protocol) in _declared(pod):
+            if not pod["spec"].get("hostNetwork") or (port, protocol) in _declared_ports(pod):
                 return Peer(ip, pod, pod["spec"]["nodeName"])
         return Peer(ip, None, self._node_of_address(ip))
 
@@ -226,7 +231,7 @@ class Networking:
         agent = self._parts.kubelets.nodes.get(node)
         return agent is not None and agent.alive
 
-    def _draw(self, count: int) -> int:
+    def _random_index(self, count: int) -> int:
         return self._parts.kernel.rng("network").below(count) if count else 0
 
 
@@ -235,15 +240,15 @@ def parse_url(url: str) -> tuple[str, str, int]:
     expected = f"url: {url!r}: expected http://host[:port], https://…, tcp://host:port or udp://host:port"
     parts = urlsplit(url if "://" in url else f"tcp://{url}")
     try:
-        port = parts.port if parts.port is not None else PORTS.get(parts.scheme)
+        port = parts.port if parts.port is not None else DEFAULT_PORTS.get(parts.scheme)
     except ValueError:
         raise ValueError(expected) from None
-    if parts.scheme not in SCHEMES or not parts.hostname or not port:
+    if parts.scheme not in PROTOCOL_BY_SCHEME or not parts.hostname or not port:
         raise ValueError(expected)
-    return SCHEMES[parts.scheme], parts.hostname, port
+    return PROTOCOL_BY_SCHEME[parts.scheme], parts.hostname, port
 
 
-def _addresses(pod: Object) -> Iterable[str]:
+def _pod_addresses(pod: Object) -> Iterable[str]:
     ip = (pod.get("status") or {}).get("podIP")
     return (ip,) if ip else ()
 
@@ -253,11 +258,11 @@ def _node_addresses(node: Object) -> Iterable[str]:
     return tuple(each["address"] for each in addresses if each["type"] in ("InternalIP", "ExternalIP"))
 
 
-def _name(pod: Any) -> str:
+def _pod_key(pod: Any) -> str:
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}" if pod is not None else ""
 
 
-def _declared(pod: Mapping[str, Any]) -> set[tuple[int, str]]:
+def _declared_ports(pod: Mapping[str, Any]) -> set[tuple[int, str]]:
     containers = [*pod["spec"]["containers"], *(each for each in pod["spec"].get("initContainers") or () if each.get("restartPolicy"))]
     return {(port["containerPort"], port.get("protocol") or "TCP") for container in containers for port in container.get("ports") or ()}
 
@@ -265,7 +270,7 @@ def _declared(pod: Mapping[str, Any]) -> set[tuple[int, str]]:
 def _check_listens(destination: Peer, port: int, protocol: str) -> None:
     """A container listens on the ports it declares; one that declares none is assumed to listen on all."""
     if destination.pod is None:
-        raise _End(REFUSED, f"nothing on {destination.node} listens on {destination.ip}:{port}")
-    declared = _declared(destination.pod)
+        raise _ConnectionFailed(REFUSED, f"nothing on {destination.node} listens on {destination.ip}:{port}")
+    declared = _declared_ports(destination.pod)
     if declared and (port, protocol) not in declared:
-        raise _End(REFUSED, f"{_name(destination.pod)} does not listen on {protocol} port {port}")
+        raise _ConnectionFailed(REFUSED, f"{_pod_key(destination.pod)} does not listen on {protocol} port {port}")

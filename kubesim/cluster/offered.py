@@ -1,7 +1,7 @@
-"""Bundled CustomResourceDefinitions, which are installed when an object of their kind is first applied, and their extra checks.
+"""The CustomResourceDefinitions that are bundled with kubesim, and extra validation for some custom resources.
 
-A cluster that does not use them has no CustomResourceDefinition of them. Other clients apply the definitions first: they are what
-``kubesim definitions`` prints.
+``Cluster.apply`` installs a bundled definition when a manifest first uses its API group, so other clusters do not have it. External clients
+must apply the definitions themselves; ``kubesim definitions`` prints them.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -25,28 +25,28 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 NODE_POOLS = "nodepools.karpenter.sh"
 
 
-class Offer(NamedTuple):
-    """A definition, and a function that yields an object's problems as (path, message)."""
+class BundledCrd(NamedTuple):
+    """A CustomResourceDefinition, and a function that validates its objects and yields (field path, message) pairs."""
 
     definition: Object
     check: Callable[[Object], Iterable[tuple[str, str]]]
 
 
 def _check_node_pool(obj: Object) -> Iterable[tuple[str, str]]:
-    from kubesim.autoscaler.karpenter.node_pools import wrong_values  # few clusters have any
+    from kubesim.autoscaler.karpenter.node_pools import wrong_values  # imported late, because few clusters have NodePools
 
     return wrong_values(obj)
 
 
 OFFERS = {
-    offer.definition["metadata"]["name"]: offer
-    for offer in (
-        Offer(behaviors.DEFINITION, behaviors.check),
-        Offer(STAGES, lambda stage: read_stage(stage, FUNCTIONS)[1]),
-        *(Offer(definition, lambda obj: ()) for definition in snapshots.DEFINITIONS),
+    crd.definition["metadata"]["name"]: crd
+    for crd in (
+        BundledCrd(behaviors.DEFINITION, behaviors.check),
+        BundledCrd(STAGES, lambda stage: read_stage(stage, FUNCTIONS)[1]),
+        *(BundledCrd(definition, lambda obj: ()) for definition in snapshots.DEFINITIONS),
     )
 }
-CHECKS = {**{name: offer.check for name, offer in OFFERS.items()}, storage_driver.DRIVERS: storage_driver.check}
+CHECKS = {**{name: crd.check for name, crd in OFFERS.items()}, storage_driver.DRIVERS: storage_driver.check}
 CHECKS[NODE_POOLS] = _check_node_pool
 
 
@@ -59,17 +59,18 @@ def serve_offered(apiserver: ApiClient, objects: Sequence[Object]) -> None:
     """Install the bundled definitions of these objects' API groups, unless the objects or the cluster have them."""
     wanted = {obj["apiVersion"] for obj in objects}
     given = {obj["metadata"].get("name") for obj in objects if obj["kind"] == "CustomResourceDefinition"}
-    for name, offer in OFFERS.items():
-        if _version_of(offer.definition) in wanted and name not in given and name not in apiserver.registry.by_name:
+    for name, crd in OFFERS.items():
+        if _version_of(crd.definition) in wanted and name not in given and name not in apiserver.registry.by_name:
             if apiserver.peek(DEFINITIONS, "", name) is None:
-                apiserver.call(create(DEFINITIONS, "", offer.definition))
+                apiserver.call(create(DEFINITIONS, "", crd.definition))
             await_served(apiserver, name, None)
 
 
 def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> None:
-    """Run until a definition that was just written has replaced the resource ``before``, or its names are refused.
+    """Run the simulation until the CustomResourceDefinition ``name``, which was just written, is served or its names are rejected.
 
-    No virtual time passes in a control plane of one process.
+    ``before`` is the resource that was served under that name before the write. With a single-process control plane, no virtual time
+    passes.
     """
     kernel = apiserver.kernel
     deadline_ns = kernel.now_ns + MINUTE
@@ -84,6 +85,6 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
 
 
 def wrong_values(resource: str, obj: Object) -> Iterable[tuple[str, str]]:
-    """The problems that a schema cannot express, such as a Behavior's setting that does not parse."""
+    """Return the errors that a schema cannot detect, such as an unparsable setting in a Behavior, as (field path, message) pairs."""
     check = CHECKS.get(resource)
     return () if check is None else check(obj)

@@ -1,4 +1,4 @@
-"""The methods of ``Cluster`` for operating nodes, timed actions, watches, Events and logs."""
+"""The methods of ``Cluster`` that add, drain and remove nodes, register timed actions and watches, and read Events and logs."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -27,7 +27,7 @@ from kubesim.workload.nodes import HOSTNAME
 
 
 class Operations:
-    """The part of ``Cluster`` that an administrator or an embedding program uses."""
+    """Adds the node operations, callbacks, ``events`` and ``logs`` to ``Cluster``."""
 
     parts: ControlPlane
     callbacks: Callbacks
@@ -40,17 +40,20 @@ class Operations:
         """Add nodes with kubelets, and return their names. They take Pods once the cluster runs.
 
         Args:
-            nodes: As for ``Cluster``. Numbered names go on after the highest in use.
+            nodes: As for ``Cluster``. Numbered names continue after the highest number in use.
 
         Raises:
             ValueError: A node is invalid, or its name is taken.
         """
         taken = set(map(name_of, self.parts.apiserver.peek_all("nodes")))
         added: list[Object] = []
-        for entry in nodes if isinstance(nodes, Sequence) and not isinstance(nodes, str) else [nodes]:
-            made = make_nodes(entry, lambda text: self.warnings.append(Problem("nodes", text)))
+        entries = nodes if isinstance(nodes, Sequence) and not isinstance(nodes, str) else [nodes]
+        for entry in entries:
+            new_nodes = make_nodes(entry, lambda text: self.warnings.append(Problem("nodes", text)))
             is_numbered = isinstance(entry, int) or (isinstance(entry, Mapping) and "count" in entry and "name" not in entry)
-            for node in _renumbered(made, taken) if is_numbered and made else made:
+            if is_numbered and new_nodes:
+                new_nodes = _renumbered(new_nodes, taken)
+            for node in new_nodes:
                 if name_of(node) in taken:
                     raise ValueError(f"there is a node called {name_of(node)!r} already; expected a new name")
                 taken.add(name_of(node))
@@ -67,6 +70,7 @@ class Operations:
         select_nodes(self.parts.apiserver, [name])
         if name in self.parts.kubelets.nodes:
             self.parts.kubelets.remove(name, delete_object=False)
+        # Remove the autoscaler's termination finalizer, which would otherwise keep the Node from being deleted.
         if body := release_patch(self.parts.apiserver.peek("nodes", "", name) or {"metadata": {}}):
             self.parts.apiserver.call(patch("nodes", "", name, body))
         self._call("delete", "nodes", "", name)
@@ -179,7 +183,7 @@ class Operations:
 
 
 def _renumbered(nodes: list[Object], taken: Iterable[str]) -> list[Object]:
-    """The nodes of one group, numbered after those with the same prefix."""
+    """Rename a group of numbered nodes so that their numbers continue after the highest in ``taken`` with the same prefix."""
     prefix = name_of(nodes[0])[: -len(str(len(nodes)))]
     used = [found[1] for name in taken if (found := re.fullmatch(f"{re.escape(prefix)}([0-9]+)", name))]
     if not used:

@@ -1,12 +1,14 @@
-"""Run a cluster until a user's condition holds, which may depend on the objects or on the clock."""
+"""The loop behind ``Cluster.run_until``: run a cluster until a condition on its objects or its clock becomes true."""
 
 from collections.abc import Callable
 
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.kernel.time import DAY, HOUR, MINUTE, SECOND
 
-Drive = Callable[[int, Callable[[], bool]], bool]  # runs until a time or a predicate; True if it ended before the time
-# (waited less than, interval) for a condition that was seen to read the clock, and for any other.
+# Runs the cluster until a time, or until a predicate is true. Returns True if it stopped before that time.
+Drive = Callable[[int, Callable[[], bool]], bool]
+# Polling schedules, as (limit, interval) pairs: the interval applies until the wait reaches the limit, and finally it is an hour.
+# A condition that reads the clock is polled more often than other conditions.
 CLOCK_INTERVALS = ((2 * DAY, SECOND), (60 * DAY, MINUTE))
 OTHER_INTERVALS = ((10 * MINUTE, SECOND), (10 * HOUR, MINUTE))
 
@@ -14,30 +16,32 @@ OTHER_INTERVALS = ((10 * MINUTE, SECOND), (10 * HOUR, MINUTE))
 def run_until(plane: ControlPlane, drive: Drive, test: Callable[[], object], until_ns: int, clock_reads: Callable[[], int] | None) -> bool:
     """Run until ``test()`` is true or the time is ``until_ns``; return whether it became true.
 
-    It is called after each write and at intervals of virtual time. The intervals are no events, so they do not change the run.
+    ``test`` is called after each write and at intervals of virtual time. Polling schedules no events, so it does not change the run.
 
     Args:
         clock_reads: Counts how often the cluster's clock was read. None for a test of stored objects, which needs no intervals.
     """
     kernel, start_ns = plane.kernel, plane.kernel.now_ns
-    revision, holds, intervals = -1, False, OTHER_INTERVALS
+    revision = -1  # the store's revision at the last check
+    is_met = False
+    intervals = OTHER_INTERVALS
 
     def check() -> bool:
-        nonlocal holds, intervals
-        before = clock_reads and clock_reads()
-        holds = bool(test())
+        nonlocal is_met, intervals
+        before = clock_reads() if clock_reads else None
+        is_met = bool(test())
         if clock_reads and clock_reads() != before:
             intervals = CLOCK_INTERVALS
-        return holds
+        return is_met
 
     def check_after_write() -> bool:
         nonlocal revision
         seen, revision = revision, plane.store.revision
-        return holds or (seen != revision and check())
+        return is_met or (seen != revision and check())
 
     while True:
         waited_ns = kernel.now_ns - start_ns
         step_ns = next((step_ns for below_ns, step_ns in intervals if waited_ns < below_ns), HOUR)
         is_stopped = drive(until_ns if clock_reads is None else min(kernel.now_ns + step_ns, until_ns), check_after_write)
-        if holds or check() or is_stopped or kernel.now_ns >= until_ns:
-            return holds
+        if is_met or check() or is_stopped or kernel.now_ns >= until_ns:
+            return is_met

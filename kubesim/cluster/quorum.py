@@ -1,4 +1,8 @@
-"""The etcd of a cluster with several control planes, as the environment of a ``Quorum``."""
+"""The adapters behind ``Cluster.quorum``, which exposes the etcd of a multi-host control plane as a ``Quorum``.
+
+A ``Quorum`` is kubesim's API for testing against a simulated etcd cluster. Here it shares etcd with the apiserver, so its clients must not
+write the apiserver's keys under /registry/.
+"""
 
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -25,11 +29,11 @@ class Drive(Protocol):
     """Runs a cluster, with its callbacks and operators, until a time or a predicate."""
 
     def __call__(self, until_ns: int, progress: None, **how: Any) -> str:
-        """Run it."""
+        """Run the cluster, and return the reason why it stopped."""
 
 
 class ClusterDriver(Driver):
-    """Lets time pass as the cluster's own ``run_*`` methods do."""
+    """Advances time through the cluster, so that its callbacks and controllers run as they do in the ``run_*`` methods."""
 
     def __init__(self, kernel: Kernel, drive: Drive) -> None:
         super().__init__(kernel)
@@ -46,7 +50,10 @@ class ClusterDriver(Driver):
 
 
 class ClusterEnvironment(Environment):
-    """The members are checked from now on. Clients may read the apiserver's keys, as JSON, and write all others."""
+    """The etcd members and hosts of a cluster, whose invariants are checked from the creation of this object on.
+
+    Clients may read the apiserver's keys, as JSON, and write all other keys. ``abandon`` marks the cluster as impossible to fork.
+    """
 
     def __init__(
         self, etcd: EtcdCluster, hosts: Hosts, faults: Injector, spawn: Callable[..., Process], abandon: Callable[[str], object]
@@ -55,7 +62,7 @@ class ClusterEnvironment(Environment):
         self._abandon = abandon
 
     def client_host(self, name: str) -> ClientHost:
-        """Add a host. ``Cluster.fork`` could not replay what is sent from it."""
+        """Add a host for clients. This disables ``Cluster.fork``, which could not replay their requests."""
         self._abandon("its quorum has clients")
         return super().client_host(name)
 
@@ -76,7 +83,7 @@ class ClusterEnvironment(Environment):
 
 
 def _encoded(record: KeyValue) -> KeyValue:
-    """A record of the apiserver's loses its ``previous``, which would be a shared object."""
+    """Return a record with a JSON value. An apiserver record loses its ``previous``, which would expose a shared object."""
     if not record.key.startswith(REGISTRY) and isinstance(record.value, bytes | None):
         return record
     value = record.value if isinstance(record.value, bytes | None) else orjson.dumps(record.value)
@@ -84,6 +91,7 @@ def _encoded(record: KeyValue) -> KeyValue:
 
 
 def _writes_registry(request: Request) -> bool:
+    """Return whether an etcd request, a tuple of (operation name, arguments...), writes a key under /registry/."""
     if request[0] == "txn":
         return _operation_writes(request[1])
     if request[0] == "put":

@@ -1,4 +1,4 @@
-"""Reads that go straight to the store, and so cannot change a cluster's history."""
+"""Look up nodes and other objects for the methods of ``Cluster``. These reads send no request, so they cannot affect the simulation."""
 
 from collections.abc import Sequence
 from difflib import get_close_matches
@@ -50,5 +50,8 @@ def stored_objects(apiserver: ApiClient, resource: Resource, namespace: str, lab
 
 
 def _renewed(lease: Object, now_ns: int) -> Object:
-    """A lazily renewed Lease with its last renewal, which a read through the apiserver would write."""
+    """Return a Lease with an up-to-date ``renewTime``.
+
+    Lazily renewed Leases are only written when they are read through the apiserver. This computes the same value without a write.
+    """
     return {**renewed(lease, now_ns), "metadata": lease["metadata"]}

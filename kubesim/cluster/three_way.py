@@ -1,9 +1,9 @@
-"""The patch that turns what was applied last into what is applied now: client-side apply's half of a three-way merge.
+"""Compute the patch of a client-side ``kubectl apply`` from the last applied configuration and the new one.
 
-Everything in the new manifest is in the patch; what only the old one had becomes a null, or a ``$patch: delete`` in a list whose items
-have a merge key. The other half, merging into the live object, is the apiserver's strategic merge patch.
+The patch contains every field of the new configuration. A field that only the old one had becomes a null, or a ``$patch: delete`` in a list
+with a merge key. The apiserver completes the three-way merge when it applies the patch to the live object.
 
-Upstream: apimachinery/pkg/util/strategicpatch (CreateThreeWayMergePatch). Simpler here: unchanged fields are sent too.
+Upstream: apimachinery/pkg/util/strategicpatch (CreateThreeWayMergePatch). Unlike upstream, unchanged fields are sent too.
 """
 
 from typing import Any
@@ -15,12 +15,12 @@ from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-AS_KUBECTL = orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE
-ANNOTATION_BYTES_MAX = 120 << 10  # it repeats the other annotations, and all of them together may have 256 KiB
+KUBECTL_JSON_OPTIONS = orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE
+ANNOTATION_BYTES_MAX = 120 << 10  # this annotation repeats the others, and all together are limited to 256 KiB
 
 
 class LastApplied:
-    """What was last applied to each object: in kubectl's annotation, or here for an object too large for one."""
+    """Tracks the last applied configuration of each object: in kubectl's annotation, or in memory if it is too large for that."""
 
     def __init__(self) -> None:
         self._large: dict[str, Object] = {}  # by uid
@@ -31,12 +31,12 @@ class LastApplied:
         return without(obj, "metadata.annotations", (LAST_APPLIED,)) if text is None else _annotated(obj, text)
 
     def patch_body(self, obj: Object, live: Object, definition: str) -> Object:
-        """Return the patch that applies ``obj`` to ``live``: a strategic one, or a merge patch without a ``definition``."""
+        """Return the patch that applies ``obj`` to ``live``. ``definition`` names the schema; if empty, the result is a merge patch."""
         try:
             before = orjson.loads((live["metadata"].get("annotations") or {}).get(LAST_APPLIED, ""))
         except orjson.JSONDecodeError:
             before = self._large.get(live["metadata"]["uid"], {})
-        return _annotated(patch_of(_declared(before), _annotated(obj, None), definition), _annotation(obj))
+        return _annotated(patch_of(_without_server_fields(before), _annotated(obj, None), definition), _annotation(obj))
 
     def record(self, obj: Object, stored: Object) -> None:
         """Note that ``obj`` was applied and became ``stored``."""
@@ -44,13 +44,13 @@ class LastApplied:
             self._large[stored["metadata"]["uid"]] = obj
 
 
-def _declared(obj: Any) -> Any:
+def _without_server_fields(obj: Any) -> Any:
     return without(without(obj, "metadata", SERVER_FIELDS), "metadata.annotations", (LAST_APPLIED,))
 
 
 def _annotation(obj: Object) -> str | None:
-    declared = _declared(obj)
-    text = orjson.dumps({**declared, "metadata": {"annotations": {}, **declared["metadata"]}}, option=AS_KUBECTL)
+    declared = _without_server_fields(obj)
+    text = orjson.dumps({**declared, "metadata": {"annotations": {}, **declared["metadata"]}}, option=KUBECTL_JSON_OPTIONS)
     return text.decode() if len(text) <= ANNOTATION_BYTES_MAX else None
 
 
@@ -68,39 +68,43 @@ def patch_of(before: Any, after: Any, definition: str) -> Any:
     return _patch(before, after, schema.Field("@", ref=definition))
 
 
-def _patch(before: Any, after: Any, at: schema.Field | None) -> Any:
+def _patch(before: Any, after: Any, field: schema.Field | None) -> Any:
     if isinstance(after, dict):
         before = before if isinstance(before, dict) else {}
-        result = {key: _patch(before.get(key), value, _field(at, key)) for key, value in after.items()}
+        result = {key: _patch(before.get(key), value, _child_field(field, key)) for key, value in after.items()}
         for key, old in before.items():
             if key not in after:
                 result[key] = None
-            elif _is_merged_set(_field(at, key)) and isinstance(old, list) and (gone := [each for each in old if each not in after[key]]):
-                result[f"$deleteFromPrimitiveList/{key}"] = gone
-        if at is not None and "retainKeys" in at.patch_strategies and after and after != before:
-            result["$retainKeys"] = list(after)  # a union: drops the defaults of the member that is no longer chosen
+            elif _is_merged_set(_child_field(field, key)) and isinstance(old, list):
+                removed = [each for each in old if each not in after[key]]
+                if removed:
+                    result[f"$deleteFromPrimitiveList/{key}"] = removed
+        if field is not None and "retainKeys" in field.patch_strategies and after and after != before:
+            result["$retainKeys"] = list(after)  # in a union type, this clears the defaulted fields of the previous member
         return result
-    if isinstance(after, list) and isinstance(before, list) and at is not None and at.merge_key:
-        return _items(before, after, at, at.merge_key)
+    if isinstance(after, list) and isinstance(before, list) and field is not None and field.merge_key:
+        return _patch_list(before, after, field, field.merge_key)
     return after
 
 
-def _is_merged_set(at: schema.Field | None) -> bool:
-    return at is not None and at.code == "a" and "merge" in at.patch_strategies and not at.merge_key
+def _is_merged_set(field: schema.Field | None) -> bool:
+    """Return whether a field is an array (code "a") of scalars that is merged rather than replaced, such as finalizers."""
+    return field is not None and field.code == "a" and "merge" in field.patch_strategies and not field.merge_key
 
 
-def _items(before: list[Any], after: list[Any], at: schema.Field, key: str) -> list[Any]:
-    """Items are matched by the list's merge key."""
+def _patch_list(before: list[Any], after: list[Any], field: schema.Field, key: str) -> list[Any]:
+    """Return the patch of a list whose items are matched by the merge key ``key``."""
     old = {each[key]: each for each in before if isinstance(each, dict) and key in each}
     new = {each.get(key) for each in after if isinstance(each, dict)}
-    kept = [_patch(old.get(each.get(key)), each, at.item) if isinstance(each, dict) else each for each in after]
+    kept = [_patch(old.get(each.get(key)), each, field.item) if isinstance(each, dict) else each for each in after]
     return [*kept, *({key: value, "$patch": "delete"} for value in old if value not in new)]
 
 
-def _field(at: schema.Field | None, key: str) -> schema.Field | None:
-    if at is None:
+def _child_field(field: schema.Field | None, key: str) -> schema.Field | None:
+    """Return the schema of ``key`` within a map (code "m") or a named type (code "@"), or None if it is unknown."""
+    if field is None:
         return None
-    if at.code == "m":
-        return at.item
-    known = schema.definition(at.ref) if at.code == "@" else None
+    if field.code == "m":
+        return field.item
+    known = schema.definition(field.ref) if field.code == "@" else None
     return known.fields.get(key) if known else None

@@ -1,6 +1,7 @@
-"""What Pods use: the curves of their kubelets, plus their share of a demand. The HPA and the metrics API read this.
+"""The resource usage of Pods, as the HorizontalPodAutoscaler (HPA) controller and the metrics API read it.
 
-A share of memory is handed to the kubelet, which adds it to the container's curve. So eviction and OOM kills see the same amounts.
+A container's usage is its usage curve (the amount over time that the kubelet simulates) plus its share of the demand, the load set with
+``Cluster.set_demand``. Memory shares are also passed to the kubelet, so that eviction and OOM kills see the same amounts.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -23,7 +24,7 @@ from kubesim.types import Object
 
 
 class KubeletUsage(Usage):
-    """The usage source of a cluster. A Pod that no kubelet runs, as under kwok's Stages, has the usage of its annotations."""
+    """The usage source of a cluster. For a Pod without a kubelet, such as one under kwok Stages, usage comes from its annotations."""
 
     def __init__(self, kubelets: Kubelets) -> None:
         super().__init__()
@@ -44,23 +45,23 @@ class KubeletUsage(Usage):
             self.changed(worker.pod)
 
     def demand(self, group: Group, metric: str) -> Demand:
-        """The demand on a workload for a metric; one of 0 if there was none."""
+        """Return the demand on a workload for a metric, creating it with a value of 0 if necessary."""
         if (group.key, metric) not in self.demands:
             demand = self.demands[group.key, metric] = Demand(self._kubelets.kernel, group, metric)
             if metric == MEMORY:
-                demand.on_change.append(Wakeup(self._kubelets.kernel, partial(self._hand_out_memory, demand, {})).set)
+                demand.on_change.append(Wakeup(self._kubelets.kernel, partial(self._distribute_memory, demand, {})).set)
         return self.demands[group.key, metric]
 
-    def _hand_out_memory(self, demand: Demand, holders: dict[str, Object]) -> None:
-        """``holders`` are the Pods that got a share the last time."""
-        for uid, pod in (holders | demand.pods).items():
-            if (worker := self._worker(pod)) is not None:
+    def _distribute_memory(self, demand: Demand, previous_pods: dict[str, Object]) -> None:
+        """Pass each serving Pod's memory share to its kubelet. Reset the share of ``previous_pods`` that no longer serve."""
+        for uid, pod in (previous_pods | demand.pods).items():
+            if (worker := self._pod_worker(pod)) is not None:
                 share_bytes = demand.share() // 1000 if uid in demand.pods else 0
                 worker.add_memory(container_of(pod, demand.container)["name"], share_bytes)
-        holders.clear()
-        holders.update(demand.pods)
+        previous_pods.clear()
+        previous_pods.update(demand.pods)
 
-    def _worker(self, pod: Object) -> PodWorker | None:
+    def _pod_worker(self, pod: Object) -> PodWorker | None:
         agent, uid = self._kubelets.nodes.get(pod["spec"].get("nodeName", "")), pod["metadata"]["uid"]
         return None if agent is None else agent.workers.get(uid) or agent.mirrors.get(uid)
 
@@ -68,52 +69,56 @@ class KubeletUsage(Usage):
         workload = workload_of(pod) if self.demands else None
         return None if workload is None else self.demands.get((workload, metric))
 
-    def _running(self, worker: PodWorker) -> Iterator[Container]:
+    def _measurable_containers(self, worker: PodWorker) -> Iterator[Container]:
         """The containers that a metrics server can measure."""
         if self._kubelets.is_reachable(worker.node.name):
             yield from (container for container in worker.state.containers if container.status == RUNNING)
 
     def samples(self, pod: Object, metric: str, now_ns: int) -> Mapping[str, Sample]:
-        """See ``Usage``. A replica that does not serve has a share of 0."""
-        worker, demand = self._worker(pod), self._demand_on(pod, metric)
+        """Return a Pod's usage of a metric, by container. A Pod that is not serving gets no share of the demand."""
+        worker, demand = self._pod_worker(pod), self._demand_on(pod, metric)
         if worker is None:
             found = dict(super().samples(pod, metric, now_ns))
             is_measured = pod["status"].get("phase") == "Running"
         else:
-            running = list(self._running(worker))
+            running = list(self._measurable_containers(worker))
             curves = ((each, usage_curves(worker, each.facts.name).get(metric)) for each in running)
             found = {each.facts.name: Sample(in_thousandths(metric, line.at(now_ns - each.started_ns))) for each, line in curves if line}
             is_measured = bool(running)
         if demand is not None and is_measured:
             container = container_of(pod, demand.container)
-            own = found.setdefault(container["name"], Sample(0))
+            base_sample = found.setdefault(container["name"], Sample(0))
             if pod["metadata"]["uid"] in demand.pods:
-                found[container["name"]] = _with_share(own, demand, container, worker)
+                found[container["name"]] = _with_share(base_sample, demand, container, worker)
         return found
 
     def changes_later(self, pod: Object, now_ns: int) -> bool:
-        """See ``Usage``."""
-        worker = self._worker(pod)
+        """Return whether one of a Pod's usage curves changes after ``now_ns``."""
+        worker = self._pod_worker(pod)
         if worker is None:
             return super().changes_later(pod, now_ns)
-        curves = ((each, curve) for each in self._running(worker) for curve in worker.behaviour.of(each.facts.name).usage.values())
+        containers = self._measurable_containers(worker)
+        curves = ((each, curve) for each in containers for curve in worker.behaviour.of(each.facts.name).usage.values())
         return any(curve.changes_after(now_ns - container.started_ns) for container, curve in curves)
 
     def total(self, namespace: str, reference: Object, metric: str) -> Callable[[], int] | None:
-        """See ``Usage``."""
-        own = self.demands.get(((namespace, reference["kind"], reference["name"]), metric))
+        """Return a function that reads a metric's total demand on the workload ``reference``, or else on another in the namespace."""
+        target_demand = self.demands.get(((namespace, reference["kind"], reference["name"]), metric))
         others = (demand for (workload, name), demand in self.demands.items() if (workload[0], name) == (namespace, metric))
-        demand = own or next(others, None)
+        demand = target_demand or next(others, None)
         return None if demand is None else demand.total
 
     def varies(self, namespace: str) -> bool:
-        """See ``Usage``."""
+        """Return whether a demand in the namespace changes over time."""
         return any(demand.varies for (workload, _), demand in self.demands.items() if workload[0] == namespace)
 
 
-def _with_share(own: Sample, demand: Demand, container: Object, worker: PodWorker | None) -> Sample:
-    """CPU is throttled at the limit. The kubelet's curve of memory has an earlier share in it, which the current one replaces."""
+def _with_share(sample: Sample, demand: Demand, container: Object, worker: PodWorker | None) -> Sample:
+    """Add a container's share of the demand to its sample. Usage other than memory is capped at the container's limit.
+
+    The kubelet's memory curve already includes an earlier share, which is subtracted here.
+    """
     if demand.metric == MEMORY:
-        return Sample(own.base - (0 if worker is None else 1000 * worker.added_bytes(container["name"])), demand.share)
+        return Sample(sample.base - (0 if worker is None else 1000 * worker.added_bytes(container["name"])), demand.share)
     limit = limit_of(container, demand.metric)
-    return Sample(own.base, demand.share, quantity.milli_value(limit) if limit else UNLIMITED)
+    return Sample(sample.base, demand.share, quantity.milli_value(limit) if limit else UNLIMITED)

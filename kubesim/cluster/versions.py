@@ -18,7 +18,14 @@ from kubesim.types import Object
 
 
 class Version(NamedTuple):
-    """A kind as it is written (``given``) and stored. ``is_pending``: its definition has yet to be applied."""
+    """One served API version of a kind.
+
+    Attributes:
+        given: The kind in the version that the manifest uses.
+        stored: The kind in the version that the apiserver stores.
+        convert: Converts an object from ``given`` to ``stored``; None if they are the same.
+        is_pending: Whether its CustomResourceDefinition is in the manifest and has not been applied yet.
+    """
 
     given: Kind
     stored: Kind
@@ -27,19 +34,19 @@ class Version(NamedTuple):
 
 
 class Versions:
-    """The kinds of a cluster once the CustomResourceDefinitions ``pending`` are applied."""
+    """Looks up the kinds that a cluster will serve once the ``pending`` CustomResourceDefinitions are applied."""
 
     def __init__(self, apiserver: ApiClient, pending: Iterable[Object] = ()) -> None:
         self._apiserver = apiserver
         self._pending = _by_kind(pending)
-        self._known: dict[tuple[str, str], Version | None] = {}
+        self._cache: dict[tuple[str, str], Version | None] = {}
         self.warnings: list[Problem] = []
 
     def of(self, api_version: str, kind: str) -> Version | None:
         """Return a served version of a kind, or None."""
-        if (api_version, kind) not in self._known:
-            self._known[api_version, kind] = self._resolve(api_version, kind)
-        return self._known[api_version, kind]
+        if (api_version, kind) not in self._cache:
+            self._cache[api_version, kind] = self._resolve(api_version, kind)
+        return self._cache[api_version, kind]
 
     def find(self, api_version: str, kind: str, namespace: str, name: str) -> Object | None:
         """Return a live object, or None."""
@@ -52,16 +59,16 @@ class Versions:
         group, _, name = api_version.rpartition("/")
         registry = self._apiserver.registry
         if (group, kind) in self._pending:
-            return self._custom(self._pending[group, kind], name, is_pending=True)
+            return self._custom_version(self._pending[group, kind], name, is_pending=True)
         if resource := registry.by_type.get((api_version, kind)):
             return Version(resource.kind, resource.kind)
         view = view_of(group, name, f"{kind.lower()}s")
         if view is not None and view.kind.kind == kind:
             return Version(view.kind, registry.resource(view.resource).kind, view.stored)
         definition = _by_kind(self._apiserver.peek_all(DEFINITIONS)).get((group, kind))
-        return None if definition is None else self._custom(definition, name, is_pending=False)
+        return None if definition is None else self._custom_version(definition, name, is_pending=False)
 
-    def _custom(self, definition: Object, name: str, is_pending: bool) -> Version | None:
+    def _custom_version(self, definition: Object, name: str, is_pending: bool) -> Version | None:
         version = next((each for each in served_versions(definition) if each["name"] == name), None)
         if version is None:
             return None
@@ -75,11 +82,13 @@ class Versions:
         converted = {**obj, "apiVersion": stored.api_version}
         if (client := conversion.client_of(definition)) is not None:
             review = conversion.review_of(definition, [obj], stored.api_version, "apply")
-            question, outside = posted(client, review, conversion.TIMEOUT_SECONDS), self._apiserver.outside
-            is_answered = outside.functions.knows(question) or outside.functions.simulated.has_program(question)
-            if is_answered and (reply := outside.ask(question)) is not None:
+            request = posted(client, review, conversion.TIMEOUT_SECONDS)
+            outbound = self._apiserver.outside
+            has_handler = outbound.functions.knows(request) or outbound.functions.simulated.has_program(request)
+            reply = outbound.ask(request) if has_handler else None
+            if reply is not None:
                 try:
-                    (converted,) = conversion.converted(review, document_of(question, reply))
+                    (converted,) = conversion.converted(review, document_of(request, reply))
                 except (conversion.ConversionFailed, CallFailed) as failure:
                     raise ApiError(500, "", f"conversion webhook for {stored.kind} failed: {failure}") from None
             else:

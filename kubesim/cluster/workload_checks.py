@@ -1,4 +1,4 @@
-"""Find the mistakes in a workload's ``kubesim.dev/`` annotations."""
+"""Find mistakes in the ``kubesim.dev/`` annotations that set how a workload's containers behave. ``Cluster.apply`` warns about them."""
 
 from collections.abc import Iterator
 from difflib import get_close_matches
@@ -9,6 +9,7 @@ from kubesim.kubelet.models.annotations import PREFIX, behaviour_of
 from kubesim.kubelet.models.settings import SETTINGS
 from kubesim.types import Object
 
+# The path of the Pod template in each workload resource.
 TEMPLATES = {
     **dict.fromkeys((*REPLICATED, "daemonsets.apps", "jobs.batch"), "spec.template"),
     "cronjobs.batch": "spec.jobTemplate.spec.template",
@@ -21,8 +22,8 @@ def annotation_mistakes(resource: str, obj: Object) -> Iterator[str]:
     if resource not in TEMPLATES:
         return
     template = value_at(obj, TEMPLATES[resource]) or {}
-    annotations = _ours(template)
-    for key in _ours(obj):
+    annotations = _kubesim_annotations(template)
+    for key in _kubesim_annotations(obj):
         if key not in annotations and key.removeprefix(PREFIX).partition(".")[0] in SETTINGS:
             yield f"annotation {key} has no effect here; move it to {TEMPLATES[resource]}.metadata.annotations"
     if not annotations:
@@ -38,6 +39,6 @@ def annotation_mistakes(resource: str, obj: Object) -> Iterator[str]:
     yield from behaviour_of(annotations).problems
 
 
-def _ours(obj: Object) -> dict[str, str]:
+def _kubesim_annotations(obj: Object) -> dict[str, str]:
     annotations = (obj.get("metadata") or {}).get("annotations")
     return {key: text for key, text in annotations.items() if key.startswith(PREFIX)} if annotations else {}

@@ -1,1 +1,1 @@
-"""The user's own controllers in a cluster: reconcile functions, and the supervision that they share with operators."""
+"""Runs user code in a cluster: reconcile functions, spawned functions, and the supervisor that manages them and external operators."""

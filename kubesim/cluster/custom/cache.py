@@ -1,4 +1,4 @@
-"""The informer cache of a reconcile function, behind a watch that API faults can stall."""
+"""The informer cache of a user's reconcile function. Injected API faults can delay or drop the watch events that feed it."""
 
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -15,7 +15,11 @@ RECONNECT_NS = SECOND  # a reflector's back-off after its watch has ended
 
 
 class Cache:
-    """Subscribes to one resource and feeds ``informer``. What is held back keeps its order; ``on_release`` gets its time."""
+    """Feeds ``informer`` from the watch on one resource.
+
+    While a fault delays delivery, events wait in a backlog in their original order. ``on_release`` is called with the time at which the
+    backlog is delivered.
+    """
 
     def __init__(self, kernel: Kernel, resource: str, faults: WatchFaults, on_release: Callable[[int], object]) -> None:
         self.informer = Informer(None, resource)
@@ -23,16 +27,16 @@ class Cache:
         self._faults = faults
         self._on_release = on_release
         self._backlog: deque[WatchEvent | tuple[Sequence[Object], int]] = deque()
-        self._timer: int | None = None
+        self._timer: int | None = None  # set while delivery is delayed
 
     def on_list(self, items: Sequence[Object], revision: int) -> None:
-        """Receive the whole state."""
+        """Receive the result of a list request."""
         self._backlog.append((items, revision))
         if self._timer is None:
             self._release(0)
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:
-        """Receive changes."""
+        """Receive watch events, and deliver, delay or drop each according to the active faults."""
         for event in events:
             fault = self._faults(event.obj["metadata"]) if self._timer is None and event.type != "BOOKMARK" else None
             if fault is not None:
@@ -50,6 +54,7 @@ class Cache:
         self._timer = self._kernel.after(delay_ns, self._release, pace_ns)
 
     def _release(self, pace_ns: int) -> None:
+        """End the delay and deliver the backlog: all at once, or one item every ``pace_ns``."""
         self._timer = None
         self._on_release(self._kernel.now_ns)
         while self._backlog and self._timer is None:
@@ -62,6 +67,6 @@ class Cache:
                 self.hold(pace_ns, pace_ns)
 
     def close(self) -> None:
-        """Drop what is held back."""
+        """Cancel the delivery of the backlog."""
         if self._timer is not None:
             self._kernel.cancel(self._timer)

@@ -1,4 +1,4 @@
-"""The client that a reconcile function gets."""
+"""The Kubernetes client that is passed to a reconcile function registered with ``Cluster.add_controller``."""
 
 from typing import Any, Unpack
 
@@ -29,17 +29,17 @@ class Client:
 
     @property
     def now(self) -> str:
-        """The cluster's time, as Kubernetes writes it."""
+        """The cluster's virtual time in RFC 3339 format."""
         return format_time(self._connection.plane.kernel.now_ns)
 
     def get(self, kind: str, name: str, namespace: str = "default") -> Object | None:
         """The cached object, or None."""
-        resource, namespace = self._place(kind, namespace)
+        resource, namespace = self._resolve(kind, namespace)
         return copy(self._connection.informer(resource).objects.get(meta.key(namespace, name)))
 
     def list(self, kind: str, namespace: str = "", label_selector: str = "") -> list[Object]:
         """The cached objects of a kind in the order of their names, from all namespaces if ``namespace`` is empty."""
-        resource, namespace = self._place(kind, namespace)
+        resource, namespace = self._resolve(kind, namespace)
         matches = selectors.parse(label_selector).matches
         objects = self._connection.informer(resource).objects
         keys = [key for key, obj in objects.items() if namespace in ("", meta.namespace_of(obj)) and matches(meta.labels_of(obj))]
@@ -62,14 +62,16 @@ class Client:
     ) -> Object:
         """Patch an object as ``Cluster.patch`` does, and return it as stored."""
         options = {"patchType": patch_type, **({"fieldManager": self._connection.user, "force": True} if patch_type == "apply" else {})}
-        return copy(self._connection.call(Request("patch", *self._place(kind, namespace), name, self._intern(body), subresource, options)))
+        request = Request("patch", *self._resolve(kind, namespace), name, self._intern(body), subresource, options)
+        return copy(self._connection.call(request))
 
     def delete(self, kind: str, name: str, namespace: str = "default", **options: Unpack[DeleteOptions]) -> None:
         """Delete an object as ``Cluster.delete`` does; ``preconditions={"uid": ...}`` protects a successor of the same name."""
         fields = {"propagationPolicy": "Background", **options}
-        self._connection.call(Request("delete", *self._place(kind, namespace), name, options=fields))
+        self._connection.call(Request("delete", *self._resolve(kind, namespace), name, options=fields))
 
-    def _place(self, kind: str, namespace: str) -> tuple[str, str]:
+    def _resolve(self, kind: str, namespace: str) -> tuple[str, str]:
+        """Return the resource name of a kind, and the namespace to use, which is empty for a cluster-scoped kind."""
         resource = resource_of(self._apiserver, kind)
         return resource.name, (namespace or "") if resource.namespaced else ""
 

@@ -1,4 +1,7 @@
-"""One life of a reconcile function's connection to the apiserver: its caches, and its requests with the faults that hit them."""
+"""The connection of a user's controller to the apiserver. It owns the informer caches, and applies injected API faults to requests.
+
+A connection lasts until the controller crashes or stops; each restart opens a new one.
+"""
 
 from typing import Any
 
@@ -16,11 +19,12 @@ class Crashed(BaseException):
 
 
 class Connection:
-    """Synchronous requests and informers for one user, until ``close``.
+    """Synchronous requests and informers for one user, until ``close``. ``life`` is the number of times that the controller has started.
 
     Attributes:
-        transient_error_count: How many requests have failed in a way that a retry may cure.
-        delivered_count: How many changes have reached its caches. Heartbeats after the last real change do not count.
+        is_remote: Whether requests cross the simulated network of a multi-host control plane.
+        transient_error_count: How many requests have failed with an error that a retry may fix.
+        delivered_count: How many changes have reached the caches. Timestamp-only writes after the last real change do not count.
     """
 
     def __init__(self, supervisor: Supervisor, user: str, life: int) -> None:
@@ -46,23 +50,26 @@ class Connection:
     def _subscribe(self, resource: str) -> Cache:
         faults = self._faults.on_watch(Attempt("watch", resource, "", "", self.user))
         cache = Cache(self.plane.kernel, resource, faults, self._progress.note)
-        listed = self.call(Request("list", resource), version="0")
-        cache.on_list(listed["items"], int(listed["metadata"]["resourceVersion"]))
-        if lag_ns := self._faults.lag_of(self.user)[1]:
+        listing = self.call(Request("list", resource), version="0")
+        cache.on_list(listing["items"], int(listing["metadata"]["resourceVersion"]))
+        _, lag_ns = self._faults.lag_of(self.user)
+        if lag_ns:
             cache.hold(lag_ns)
         cache.informer.add_handler(self._count_delivery)
         self._link.subscribe(resource, cache)
         return cache
 
     def _count_delivery(self, old: Object | None, new: Object | None) -> None:
-        self.delivered_count += new is None or int(new["metadata"]["resourceVersion"]) <= self._progress.revision
+        if new is None or int(new["metadata"]["resourceVersion"]) <= self._progress.revision:
+            self.delivered_count += 1
 
     def call(self, request: Request, version: str = "") -> Any:
         """Send a request and return the response. Raises ApiError, or Crashed if the controller is dead by then."""
         try:
             return self._call(request, version)
         except ApiError as error:
-            self.transient_error_count += error.reason == "Conflict" or error.code == 429 or error.code >= 500
+            if error.reason == "Conflict" or error.code == 429 or error.code >= 500:
+                self.transient_error_count += 1
             raise
 
     def _call(self, request: Request, version: str) -> Any:
@@ -70,11 +77,11 @@ class Connection:
             raise Crashed
         request.user = self.user
         attempt = Attempt(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, "", version)
-        hit = self._faults.hit(attempt)
-        if hit.read_at and request.verb == "list":
+        hit = self._faults.hit(attempt)  # the effects of the active faults on this request
+        if hit.read_at and request.verb == "list":  # a stale read at an older revision
             request.options = {"resourceVersion": str(hit.read_at), "resourceVersionMatch": "Exact"}
         outcome = hit.error
-        if outcome is None and not hit.breaks_before:
+        if outcome is None and not hit.breaks_before:  # the request reaches the apiserver
             if hit.delay_ns or self.is_closed:  # the request is still on its way when the client gives up or dies
                 self.plane.kernel.after(hit.delay_ns, self.plane.send, request)
             else:
@@ -90,17 +97,21 @@ class Connection:
         return outcome
 
     def _send(self, request: Request) -> Any:
-        answers: list[Any] = []
+        """Send a request and return its response or error. Return None if the connection is paused or closed before one arrives."""
+        responses: list[Any] = []
         if self.is_remote:
-            self._link.ask(request, answers.append)
-            self.plane.wait(lambda: bool(answers) or self.is_closed)
+            self._link.ask(request, responses.append)
+            self.plane.wait(lambda: bool(responses) or self.is_closed)
         elif not self._link.is_halted:
-            self._link.send(request, answers.append)
-        return answers[0] if answers else None
+            self._link.send(request, responses.append)
+        return responses[0] if responses else None
 
     def close(self) -> None:
         """Send and receive nothing more."""
         self.is_closed = True
-        (self._link.close if self.is_remote else self._link.cut)()
+        if self.is_remote:
+            self._link.close()
+        else:
+            self._link.cut()
         for cache in self._caches.values():
             cache.close()

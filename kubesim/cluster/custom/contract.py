@@ -1,4 +1,7 @@
-"""What a cluster needs of a user's controller, be it a reconcile function, a kopf operator or a process."""
+"""The base class of the user's controllers in a cluster: reconcile functions, spawned functions, kopf operators and external processes.
+
+The cluster's ``Supervisor`` uses this interface to start and crash them, and to decide when the cluster has converged (become idle).
+"""
 
 from collections import deque
 from collections.abc import Callable
@@ -7,9 +10,10 @@ from kubesim.errors import Error
 from kubesim.kernel.time import MINUTE, SECOND
 
 TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
-QUIET_NS = 70 * SECOND  # without a change, before code with timers of its own counts as converged: more than kopf's default back-off
-RESTART_NS = 10 * SECOND  # the kubelet's first back-off
-EXITS_MAX = 3  # in a row, without a new fault
+# Code that manages its own timers counts as converged after this long without a change. This exceeds kopf's default back-off.
+QUIET_NS = 70 * SECOND
+RESTART_NS = 10 * SECOND  # the delay before an exited controller is restarted, equal to the kubelet's first back-off
+EXITS_MAX = 3  # how many consecutive exits without a new fault are followed by a restart
 LOG_LINES_MAX = 10_000
 
 
@@ -25,7 +29,7 @@ class Controller:
     """A running controller.
 
     Attributes:
-        name: Its user name in the timeline, and what faults call it (``user=``, ``component=``).
+        name: Its user name in the timeline, which also selects it in faults (``user=``, ``component=``).
         last_error: The traceback of its last exception, or an operator's last error output.
         log: What an operator has logged or printed after its start-up, as pairs of the cluster's time in ns and a line.
         patience: The real seconds that it may sleep before it retries; 0 if it follows the cluster's clock.
@@ -41,7 +45,7 @@ class Controller:
         self.log: deque[tuple[int, str]] = deque(maxlen=LOG_LINES_MAX)
 
     def start(self) -> None:
-        """Start with empty memory."""
+        """Start without any state from an earlier run."""
         raise NotImplementedError
 
     def kill(self) -> None:
@@ -53,14 +57,14 @@ class Controller:
         raise ValueError(f"{self.name} cannot be paused; expected a crash, or delay-event for its watches")
 
     def busy_until_ns(self) -> int:
-        """The time up to which its timers have to run before the cluster counts as converged."""
+        """Return the time until which the cluster must run for this controller's pending timers before it counts as converged."""
         return 0
 
     def before_run(self, until_ns: int) -> None:
         """Called whenever the cluster is about to run, at most until ``until_ns``."""
 
     def linger(self) -> None:
-        """Give work that does not follow the cluster's clock more time to show."""
+        """Allow more time for work that runs on the real clock, so that its effects can appear."""
 
     def close(self) -> None:
         """Stop for good and release threads, sockets and files."""

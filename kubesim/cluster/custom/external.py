@@ -1,4 +1,4 @@
-"""What ``explore`` and a cluster need to know of an operator that runs as a process of its own."""
+"""The interface of an operator that runs as a separate OS process. ``Cluster`` and the fault explorer (``explore``) use it."""
 
 from collections.abc import Callable
 
@@ -8,10 +8,10 @@ from kubesim.kernel.time import HOUR
 
 
 class ExternalProgram(Controller):
-    """A program. It may hold ports and files, so only one copy can run at a time, and two runs of it may differ.
+    """An external program. It may use ports and files, so only one instance can run at a time. Its runs are not deterministic.
 
     Attributes:
-        wall_clock_ns: Reads the program's clock if that is the real one; None if it follows the cluster's.
+        wall_clock_ns: Returns the program's time if it runs on the real clock. None if it runs on the cluster's virtual clock.
     """
 
     is_deterministic = False
@@ -23,11 +23,11 @@ class ExternalProgram(Controller):
         raise NotImplementedError
 
     def date_warnings(self, now_ns: int) -> list[Problem]:
-        """A warning if the cluster's date is not the program's."""
+        """Return a warning if the program runs on the real clock and the cluster's time differs by an hour or more."""
         if self.wall_clock_ns is None or abs(self.wall_clock_ns() - now_ns) < HOUR:
             return []
         return [Problem(self.name, "it runs on the real clock, but the cluster has another date; pass start_time=datetime.now(UTC)")]
 
     def caveats(self) -> dict[str, str]:
-        """What could not be checked so far, by name."""
+        """Return a description of each aspect that could not be checked so far, keyed by a short name."""
         raise NotImplementedError

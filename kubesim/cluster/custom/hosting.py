@@ -1,4 +1,4 @@
-"""The methods of ``Cluster`` that add the user's own code: controllers, spawned functions, and the results of exec."""
+"""The methods of ``Cluster`` that run user code: controllers, operators, spawned functions and handlers for ``kubectl exec``."""
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -16,7 +16,7 @@ from kubesim.process.process import TIMEOUT_SECONDS, Process, bind, default_name
 
 
 class Hosting:
-    """The part of ``Cluster`` that runs the user's controllers."""
+    """Adds ``spawn``, ``add_controller``, ``add_operator`` and ``on_exec`` to ``Cluster``."""
 
     supervisor: Supervisor
     journal: Journal
@@ -27,8 +27,8 @@ class Hosting:
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
         """Run a plain or ``async`` function on the cluster's clock, until it returns or the cluster's ``with`` block ends.
 
-        It starts when the cluster next runs, and takes turns with it. ``time.sleep``, ``asyncio``, the clocks, this cluster's methods
-        and the Kubernetes clients work in it. Its exception is raised by the ``run_*`` method that is running.
+        The function starts when the cluster next runs, and the two never run concurrently. It can use ``time.sleep``, ``asyncio``, the
+        clocks, this cluster's methods and the Kubernetes clients. An exception in it propagates from the current ``run_*`` call.
 
         Args:
             function: Called as ``function(*arguments)``, and again after each crash that a fault causes.

@@ -1,4 +1,8 @@
-"""Run a reconcile function as controller-runtime does: watches fill a work queue, errors back off, results requeue."""
+"""The controller behind ``Cluster.add_controller``. It runs a reconcile function as controller-runtime does.
+
+Watch events add keys to a work queue, an exception requeues the key with back-off, and a returned duration requeues it after that time. The
+controller also tracks which requeues the cluster must wait for before it counts as converged, and detects hot loops.
+"""
 
 import inspect
 import traceback
@@ -24,16 +28,16 @@ from kubesim.types import Object
 
 Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]
 HOT_GAP_NS = 50 * MILLISECOND
-HOT_RECONCILES = 5_000  # of one object in a row, each within HOT_GAP_NS of the last
+HOT_RECONCILES = 5_000  # this many reconciles of one object, each within HOT_GAP_NS of the previous one, are a hot loop
 
 
 class _Requeue(NamedTuple):
-    """A delay that a reconcile has returned.
+    """A pending requeue that a reconcile has requested by returning a delay.
 
     Attributes:
         due_ns: When the object is reconciled again.
-        is_idle_poll: That reconcile only polled, so the next will do the same unless something changes.
-        change_count: The count of changes when that reconcile began.
+        is_idle_poll: Whether that reconcile ran on a timer and found nothing changed. Convergence need not wait for another such poll.
+        change_count: The value of ``Reconciler._change_count`` when that reconcile began.
     """
 
     due_ns: int
@@ -42,7 +46,7 @@ class _Requeue(NamedTuple):
 
 
 class Reconciler(Controller):
-    """A controller made of a reconcile function, or of a class whose instances are one."""
+    """A controller that calls a reconcile function, or the ``reconcile`` or ``__call__`` method of a user's class."""
 
     def __init__(
         self, supervisor: Supervisor, name: str | None, kind: str, reconcile: Any, owns: Sequence[str], watches: Mapping[str, Mapper]
@@ -58,22 +62,23 @@ class Reconciler(Controller):
         self._supervisor = supervisor
         self._kernel = supervisor.kernel
         self._source = reconcile
-        self._wakeup = Wakeup(self._kernel, self._on_wakeup, 0, PRIORITY_LATE)  # after all deliveries of an instant
+        self._wakeup = Wakeup(self._kernel, self._on_wakeup, 0, PRIORITY_LATE)  # after all watch events of the same timestamp
         self._connection: Connection | None = None
-        self._timers: dict[str, _Requeue] = {}
-        self._life = self._pause_count = 0
+        self._requeues: dict[str, _Requeue] = {}
+        self._start_count = self._pause_count = 0
         self.had_choice = False  # whether several objects were ever queued together
-        self.failures: dict[str, tuple[int, int, int]] = {}  # key -> the first and last time, and the count, of errors since a success
+        # The errors of each key since its last success, as (time of the first, time of the last, count).
+        self.failures: dict[str, tuple[int, int, int]] = {}
 
     def start(self) -> None:
-        self._reconcile = _function_of(self._source)
-        self._life += 1
-        self._connection = Connection(self._supervisor, self.name, self._life)
+        self._reconcile = _reconcile_function_of(self._source)
+        self._start_count += 1
+        self._connection = Connection(self._supervisor, self.name, self._start_count)
         self._client = Client(self._connection)
         self._queue: WorkQueue = WorkQueue(self._kernel, self._wakeup.set)
-        self._unwatched = list(self._handlers)
-        self._unmapped: list[tuple[Mapper, Object]] = []
-        self._streaks: dict[str, tuple[int, int]] = {}  # key -> the time of its last reconcile; how many came in a row
+        self._pending_watches = list(self._handlers)
+        self._pending_mappings: list[tuple[Mapper, Object]] = []
+        self._streaks: dict[str, tuple[int, int]] = {}  # key -> (time of its last reconcile, number of rapid reconciles in a row)
         if self._connection.is_remote:
             self._wakeup.set()
         else:
@@ -84,7 +89,7 @@ class Reconciler(Controller):
             self._connection.close()
             self._connection = None
             self._queue.close()
-            self._timers.clear()
+            self._requeues.clear()
 
     def pause(self) -> Callable[[], object]:
         self._pause_count += 1
@@ -101,7 +106,7 @@ class Reconciler(Controller):
 
     def busy_until_ns(self) -> int:
         count = self._change_count
-        awaited = (each for each in self._timers.values() if not each.is_idle_poll or each.change_count != count)
+        awaited = (each for each in self._requeues.values() if not each.is_idle_poll or each.change_count != count)
         return max((each.due_ns for each in awaited), default=0)
 
     def _enqueue_owner(self, obj: Object) -> None:
@@ -110,7 +115,7 @@ class Reconciler(Controller):
             self._queue.add(meta.key(meta.namespace_of(obj) if self._resource.namespaced else "", owner["name"]))
 
     def _map_later(self, mapper: Mapper, obj: Object) -> None:
-        self._unmapped.append((mapper, obj))
+        self._pending_mappings.append((mapper, obj))
         self._wakeup.set()
 
     def _on_wakeup(self) -> None:
@@ -122,17 +127,17 @@ class Reconciler(Controller):
             self._work()
 
     def _prepare(self, connection: Connection) -> bool:
-        """Start the watches and map their events to keys; try again later if the apiserver is away."""
+        """Start pending watches and map pending events to keys. On an API error, schedule a retry and return False."""
         try:
-            while self._unwatched:
-                resource, handler = self._unwatched[0]
-                connection.informer(resource).add_handler(partial(_for_both, handler))
-                del self._unwatched[0]
-            while self._unmapped:
-                mapper, obj = self._unmapped[0]
+            while self._pending_watches:
+                resource, handler = self._pending_watches[0]
+                connection.informer(resource).add_handler(partial(_call_with_old_and_new, handler))
+                del self._pending_watches[0]
+            while self._pending_mappings:
+                mapper, obj = self._pending_mappings[0]
                 for namespace, name in mapper(self._client, copy(obj)):
                     self._queue.add(meta.key(namespace, name))
-                del self._unmapped[0]
+                del self._pending_mappings[0]
         except ApiError as error:
             self.last_error = _traceback_of(error)
             self._kernel.after(SECOND, self._wakeup.set)
@@ -147,12 +152,13 @@ class Reconciler(Controller):
                 self.had_choice |= len(self._queue) > 1
                 if self._supervisor.shuffles_work:
                     self._queue.keys.rotate(self._kernel.rng(f"{self.name}/order").below(len(self._queue)))
-                self._process(self._connection, self._queue)
+                self._reconcile_next(self._connection, self._queue)
         except Crashed:
             pass
 
-    def _process(self, connection: Connection, queue: WorkQueue) -> None:
-        key, count = queue.get(), self._change_count
+    def _reconcile_next(self, connection: Connection, queue: WorkQueue) -> None:
+        key = queue.get()
+        count = self._change_count
         error_count = connection.transient_error_count
         try:
             result = self._reconcile(self._client, *meta.split_key(key))
@@ -160,9 +166,9 @@ class Reconciler(Controller):
             self.last_error = _traceback_of(error)
             first_ns, _, failure_count = self.failures.get(key, (self._kernel.now_ns, 0, 0))
             self.failures[key] = first_ns, self._kernel.now_ns, failure_count + 1
-            result = True
+            result = True  # requeue with back-off
         else:
-            if key in self.failures and self._is_wanted(connection, key):
+            if key in self.failures and self._is_live(connection, key):
                 del self.failures[key]
         finally:
             queue.done(key)
@@ -170,19 +176,23 @@ class Reconciler(Controller):
                 self._wakeup.set()
         if not connection.is_closed:
             self._requeue(key, result, count, has_failed=connection.transient_error_count > error_count)
-            self._count_streak(key)
+            self._check_hot_loop(key)
 
-    def _is_wanted(self, connection: Connection, key: str) -> bool:
-        """Whether the object is there and not terminating; if not, a reconcile succeeds without doing what failed before."""
+    def _is_live(self, connection: Connection, key: str) -> bool:
+        """Return whether the object exists and is not terminating. Otherwise a success does not show that an earlier error is fixed."""
         obj = connection.informer(self._resource.name).objects.get(key)
         return obj is not None and not meta.is_terminating(obj)
 
     def _requeue(self, key: str, result: Any, count: int, has_failed: bool) -> None:
-        now_ns, timer = self._kernel.now_ns, self._timers.get(key)
+        """Requeue a key according to the result of its reconcile: True retries with back-off, and a duration requeues after that time.
+
+        ``count`` is the change count from before the reconcile. ``has_failed`` says whether one of its requests had a transient error.
+        """
+        now_ns, timer = self._kernel.now_ns, self._requeues.get(key)
         is_idle_poll = False
         if timer is not None and timer.due_ns <= now_ns:
             is_idle_poll = timer.change_count == count and not has_failed  # a failed request has left work undone
-            del self._timers[key]
+            del self._requeues[key]
         if result is True:
             self._queue.set_after(key, None)  # a pending poll is a background timer, and would hide the retry from convergence
             self._queue.add_rate_limited(key)
@@ -190,29 +200,29 @@ class Reconciler(Controller):
         if self._queue.retries(key):
             self._queue.set_after(key, None)
             self._queue.forget(key)
-            self._timers.pop(key, None)
+            self._requeues.pop(key, None)
         if delay_ns := _delay_ns(result):
             self._queue.add_after(key, delay_ns, True)
             if delay_ns <= TIMER_NS_MAX:
                 timer = _Requeue(now_ns + delay_ns, is_idle_poll and delay_ns >= HOT_GAP_NS, count)
-                self._timers[key] = min(self._timers.get(key, timer), timer)
+                self._requeues[key] = min(self._requeues.get(key, timer), timer)
 
-    def _count_streak(self, key: str) -> None:
+    def _check_hot_loop(self, key: str) -> None:
         last_ns, count = self._streaks.pop(key, (0, 0))
-        is_waiting = self._supervisor.faults.held_until_ns > self._kernel.now_ns
-        count = count + 1 if self._kernel.now_ns - last_ns < HOT_GAP_NS and not is_waiting else 1
+        is_watch_delayed = self._supervisor.faults.held_until_ns > self._kernel.now_ns
+        count = count + 1 if self._kernel.now_ns - last_ns < HOT_GAP_NS and not is_watch_delayed else 1
         if count >= HOT_RECONCILES:
             raise HotLoop(f"hot loop: {self.name} reconciled {key} {count} times without a pause")
         self._streaks[key] = self._kernel.now_ns, count
 
 
-def _for_both(handler: Callable[[Object], object], old: Object | None, new: Object | None) -> None:
+def _call_with_old_and_new(handler: Callable[[Object], object], old: Object | None, new: Object | None) -> None:
     for obj in (old, new):
         if obj is not None:
             handler(obj)
 
 
-def _function_of(source: Any) -> Callable[[Client, str, str], Any]:
+def _reconcile_function_of(source: Any) -> Callable[[Client, str, str], Any]:
     instance = source() if isinstance(source, type) else source
     function: Callable[..., Any] = getattr(instance, "reconcile", instance)
     expected = "expected a function of (client, namespace, name), or a class with such a reconcile or __call__ method"

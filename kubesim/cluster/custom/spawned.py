@@ -1,4 +1,8 @@
-"""A spawned function as a controller of a cluster, so that faults can name it and convergence waits for its timers."""
+"""Run the functions started with ``Cluster.spawn``.
+
+Each function runs in a ``Process``, which is a thread on the cluster's virtual clock rather than an OS process. It is also registered as a
+controller, so that faults can target it by name and convergence waits for its timers.
+"""
 
 import traceback
 from collections.abc import Callable
@@ -31,16 +35,17 @@ class ClusterProcess(Process):
         self._run_until = run_until
         self._api: Any = None
         self._connection: Connection | None = None
-        self._life = 0
-        self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them
+        self._start_count = 0
+        self._fault_count_at_exit = 0  # the length of the fault log when the function last raised
+        self._exit_count = 0  # how often it has raised since the last fault
 
     def kill(self) -> None:
-        """End it at once and for good; see ``Process.kill``."""
+        """Stop the function immediately and permanently; see ``Process.kill``."""
         self.is_crashed = False
         super().kill()
 
     def crash(self) -> None:
-        """End it until ``restart``. One that has ended by itself stays ended, like a completed Job."""
+        """Stop the function until ``restart``. A function that has already finished is not restarted, like a completed Job."""
         self.is_crashed |= self.is_alive
         self._end()
 
@@ -48,7 +53,7 @@ class ClusterProcess(Process):
         from kubesim.server.operators.function_api import FunctionApi
 
         self.is_crashed = False
-        self._life += 1
+        self._start_count += 1
         self._api = FunctionApi(self._supervisor, self)
         runtime.on_connect = self._api.on_connect
         runtime.on_real_wait = self._api.accept_helpers
@@ -71,13 +76,16 @@ class ClusterProcess(Process):
         self._supervisor.restart(self.name, RESTART_NS)
 
     def _is_restarted_after(self, error: BaseException) -> bool:
-        """Under ``explore``, an exception that a fault may have caused ends a container, which the kubelet starts again."""
+        """Count an exit, and return whether to restart the function as the kubelet would restart a container.
+
+        This happens only under the fault explorer (``explore``), and only for an exception that a fault may have caused.
+        """
         fault_count = len(self._supervisor.faults.log)
-        exit_count = self._exits[1] + 1 if self._exits[0] == fault_count else 1
-        self._exits = fault_count, exit_count
+        self._exit_count = self._exit_count + 1 if self._fault_count_at_exit == fault_count else 1
+        self._fault_count_at_exit = fault_count
         is_failed_check = isinstance(error, AssertionError) or not isinstance(error, Exception)
-        may_be_fault = fault_count > 0 or self._life > 1
-        return self._supervisor.restarts_functions and may_be_fault and exit_count <= EXITS_MAX and not is_failed_check
+        may_be_fault = fault_count > 0 or self._start_count > 1
+        return self._supervisor.restarts_functions and may_be_fault and self._exit_count <= EXITS_MAX and not is_failed_check
 
     def _end(self) -> None:
         if self.is_alive:
@@ -91,7 +99,7 @@ class ClusterProcess(Process):
         return not self.is_alive and not self.is_crashed
 
     def _wait_for_end(self, timeout_ns: int) -> None:
-        """The cluster has to run the kernel itself, for its callbacks and controllers."""
+        """Wait until the function ends. This goes through ``Cluster.run_until``, so that callbacks and controllers keep running."""
         if in_process(self.kernel):
             super()._wait_for_end(timeout_ns)
             return
@@ -104,25 +112,28 @@ class ClusterProcess(Process):
                 self._on_end.remove(self.kernel.stop)
 
     def call(self, request: Request) -> Any:
-        """Make a request of a ``Cluster`` method, with the faults that hit it. Raises ApiError."""
+        """Send a request for a ``Cluster`` method that this function has called. Injected API faults apply. Raises ApiError."""
         current.thread.check_alive()
-        connection = self._connection = self._connection or Connection(self._supervisor, self.name, self._life)
+        connection = self._connection = self._connection or Connection(self._supervisor, self.name, self._start_count)
         try:
-            with nullcontext() if connection.is_remote else outside():  # webhooks and invariants are no part of the process
+            # A local request calls webhooks and invariant checks synchronously, and they must not run as part of this process.
+            with nullcontext() if connection.is_remote else outside():
                 return connection.call(request)
         except Crashed:
             raise Killed from None
 
 
 class SpawnedFunction(Controller):
-    """What the supervisor, and so each fault, sees of a spawned function."""
+    """Adapts a spawned function to the ``Controller`` interface, through which the supervisor and faults act on it."""
 
     def __init__(self, supervisor: Supervisor, process: ClusterProcess) -> None:
         super().__init__(process.name)
         self.process = process
         self._supervisor = supervisor
         self._is_new = True
-        self._awaited = (-1, 0)  # the progress count, and the last of the timers that were pending then
+        # Convergence waits for the timers that were pending at the cluster's last change, but not for those started afterwards.
+        self._seen_change_count = -1
+        self._last_awaited_timer_ns = 0
 
     def start(self) -> None:
         if self._is_new or self.process.is_crashed:
@@ -142,19 +153,20 @@ class SpawnedFunction(Controller):
             return 0
         now_ns = self._supervisor.kernel.now_ns
         timers = [each for each in runtime.timers_ns() if each <= now_ns + TIMER_NS_MAX]
-        if self._awaited[0] != progress.count or progress.time_ns == now_ns:
-            self._awaited = progress.count, max(timers, default=0)
+        if self._seen_change_count != progress.count or progress.time_ns == now_ns:
+            self._seen_change_count = progress.count
+            self._last_awaited_timer_ns = max(timers, default=0)
         if not timers:
             return 0
         quiet_ns = max(progress.time_ns, self._supervisor.faults.held_until_ns) + QUIET_NS
-        return max(quiet_ns, self._awaited[1])
+        return max(quiet_ns, self._last_awaited_timer_ns)
 
     def close(self) -> None:
         self.process.kill()
 
 
 def wait_for_cluster(kernel: Kernel, until_ns: int, predicate: Callable[[], bool] | None = None, until_quiet: bool = False) -> str:
-    """What the ``run_*`` methods do in a process, where the kernel is running already: sleep, or poll."""
+    """Implement the ``run_*`` methods inside a spawned function. The kernel is already running there, so this only waits."""
     if until_quiet:
         wait_until(kernel, lambda: kernel.quiet, until_ns - kernel.now_ns)
     elif predicate is not None:
@@ -165,13 +177,13 @@ def wait_for_cluster(kernel: Kernel, until_ns: int, predicate: Callable[[], bool
 
 
 def send(supervisor: Supervisor, request: Request) -> Any:
-    """Make a request of a ``Cluster`` method: as the spawned function that has called it, or else as the administrator."""
+    """Send a request for a ``Cluster`` method: as the calling spawned function if there is one, otherwise as the administrator."""
     process = calling_process(supervisor)
     return supervisor.plane.apiserver.call(request) if process is None else process.call(request)
 
 
 def calling_process(supervisor: Supervisor) -> ClusterProcess | None:
-    """The spawned function of this cluster in which the caller runs."""
+    """Return the process of the spawned function that is calling, or None if the caller is not one of this cluster's."""
     if not in_process(supervisor.kernel):
         return None
     runtime = current.thread.runtime

@@ -1,4 +1,4 @@
-"""Start, crash and restart the user's controllers, and decide when they have nothing more to do."""
+"""Start, crash and restart the user's controllers in a ``Cluster``, and decide when they are idle so that the cluster can converge."""
 
 from collections import Counter, deque
 from collections.abc import Callable
@@ -12,15 +12,16 @@ from kubesim.cluster.custom.progress import Progress
 from kubesim.faults.contract import CONTROL_PLANE, End
 from kubesim.faults.interceptor import Attempt, Faults
 
-TOUCHED = "kubesim.dev/concurrent-write"
-COLLECTED_MAX = 20
+CONCURRENT_WRITE_LABEL = "kubesim.dev/concurrent-write"
+COLLECTED_MAX = 20  # controllers are throttled once the garbage collector deletes more objects than this while a watch lags
 
 
 class Supervisor:
-    """The user's controllers in one cluster, and the API faults that they meet.
+    """Manages the user's controllers in one cluster, and the API faults that are injected into their requests.
 
     Attributes:
-        blocking: Work that waits for responses from the simulated network, and so has to run between two events.
+        progress: Counts the real changes to the cluster, ignoring heartbeats.
+        blocking: Work that waits for responses from the simulated network. It must run between kernel events, not inside one.
         response_observers: Called with each request of a controller that the apiserver has handled, and its error or None.
     """
 
@@ -35,12 +36,12 @@ class Supervisor:
         self.response_observers: list[Callable[[Attempt, ApiError | None], object]] = []
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
         self.restarts_functions = False  # a spawned function that raises after a fault is started again, as an operator is
-        self._down: Counter[Controller] = Counter()  # how many faults keep it from running
-        self._waived_count = -1
-        self._collected_count = 0  # when no watch lagged last
+        self._crash_counts: Counter[Controller] = Counter()  # the number of active crash faults of each controller
+        self._timers_ignored_at_count = -1  # pending timers do not delay convergence while ``progress.count`` has this value
+        self._collected_before_lag = 0  # ``progress.collected_count`` when no watch was lagging
 
     def free_name(self, wanted: str | None, default: str) -> str:
-        """The name for a new controller. Raises ValueError if ``wanted`` is taken."""
+        """Return an unused name for a new controller. Raises ValueError if ``wanted`` is taken or invalid."""
         taken = {*self.controllers, *CONTROL_PLANE, *self.plane.controller_names, "kubelet", "kubectl"}
         if wanted is not None and (wanted in taken or not wanted or {*wanted} & {*"+,"}):
             raise ValueError(f"name is {wanted!r}; expected a name without + and , that no other component has")
@@ -80,20 +81,20 @@ class Supervisor:
             self.progress.note(self.kernel.now_ns)
 
     def on_response(self, attempt: Attempt, error: ApiError | None) -> None:
-        """Report the apiserver's own response to a request of a controller."""
+        """Notify the observers of a response that came from the apiserver rather than from a fault."""
         for observer in self.response_observers:
             observer(attempt, error)
 
     def crash(self, name: str) -> End:
         """Kill a controller; return the function that starts it again."""
         controller = self.controllers[name]
-        self._down[controller] += 1
+        self._crash_counts[controller] += 1
         controller.kill()
         return partial(self._recover, controller)
 
     def _recover(self, controller: Controller) -> None:
-        self._down[controller] -= 1
-        if not self._down[controller] and self.controllers.get(controller.name) is controller:
+        self._crash_counts[controller] -= 1
+        if not self._crash_counts[controller] and self.controllers.get(controller.name) is controller:
             self._start(controller)
 
     def restart(self, user: str, down_ns: int) -> None:
@@ -102,24 +103,27 @@ class Supervisor:
             self.kernel.after(down_ns, self.crash(user))
 
     def touch(self, attempt: Attempt) -> None:
-        """Add a label to an object and remove it again. Webhooks are not asked: both writes must precede the request that is waiting."""
+        """Simulate a concurrent writer: add a label to the object of a request and remove it again, which changes its resourceVersion.
+
+        Webhooks are skipped, because both writes must complete before the intercepted request.
+        """
         resource = self.plane.apiserver.registry.by_name.get(attempt.resource)
         namespace = attempt.namespace if resource is not None and resource.namespaced else ""
         for value in ("true", None):
-            body = {"metadata": {"labels": {TOUCHED: value}}}
+            body = {"metadata": {"labels": {CONCURRENT_WRITE_LABEL: value}}}
             options = {"patchType": "merge", "skipsWebhooks": True}
             self.plane.send(Request("patch", attempt.resource, namespace, attempt.name, body, "", options, "fault"))
 
     def throttle_ns(self) -> int:
-        """How long a controller waits before it acts, which stands in for its client's rate limit.
+        """Return how long a controller must wait before it acts. This replaces the rate limit of a real client.
 
-        While its cache hides that an owner is gone, a correct controller recreates what the garbage collector deletes. Without a limit
-        that would look like a hot loop.
+        While its lagging cache still shows a deleted owner, a correct controller keeps recreating the objects that the garbage collector
+        deletes. Without a limit, this would be reported as a hot loop.
         """
         lag_ns = self.faults.held_until_ns - self.kernel.now_ns
         if lag_ns <= 0:
-            self._collected_count = self.progress.collected_count
-        return lag_ns if self.progress.collected_count - self._collected_count > COLLECTED_MAX else 0
+            self._collected_before_lag = self.progress.collected_count
+        return lag_ns if self.progress.collected_count - self._collected_before_lag > COLLECTED_MAX else 0
 
     def errors(self) -> str:
         """The last error of each controller that had one, as lines to append to a message."""
@@ -127,7 +131,7 @@ class Supervisor:
 
     def busy_until_ns(self) -> int:
         """The time up to which the controllers' timers have to run before the cluster counts as converged."""
-        if self._waived_count == self.progress.count:
+        if self._timers_ignored_at_count == self.progress.count:
             return 0
         return max((controller.busy_until_ns() for controller in self.controllers.values()), default=0)
 
@@ -143,11 +147,12 @@ class Supervisor:
         while not self.is_idle and self.kernel.now_ns < until_ns:
             run_to(min(self.busy_until_ns(), until_ns))
             run_until_idle()
-        if self.progress.time_ns <= middle_ns and not self.is_idle:  # a timer that outlasts the timeout is no failure to converge
-            self._waived_count = self.progress.count
+        # If nothing changed in the second half of the run, timers that are due after the timeout do not prevent convergence.
+        if self.progress.time_ns <= middle_ns and not self.is_idle:
+            self._timers_ignored_at_count = self.progress.count
 
     def drive(self, run: Callable[..., str], until_ns: int, predicate: Callable[[], bool] | None = None, **how: bool) -> str:
-        """Call ``run(until_ns, predicate)`` and do the blocking work in between; return why the last call ended."""
+        """Call ``run(until_ns, predicate)`` repeatedly, with the ``blocking`` work in between. Return why the last call stopped."""
         for controller in self.controllers.values():
             controller.before_run(until_ns)
         if self.plane.hosts is None or not self.controllers:
@@ -162,7 +167,7 @@ class Supervisor:
 
 
 class _Revisions:
-    """The revisions of whichever etcd member is furthest ahead."""
+    """Forwards attribute reads, such as ``revision``, to the store of whichever etcd member is currently most up to date."""
 
     def __init__(self, plane: ControlPlane) -> None:
         self._plane = plane
