@@ -1,7 +1,7 @@
-"""Resources allocated to bound Pods over time, with one row per change, as CSV or SVG.
+"""Track the resources allocated to bound Pods over time, and export them as CSV or SVG.
 
-It is fed by the apiserver's audit hook, in O(1) per write. A Pod's requests count from its binding until its removal. Kept for programs
-written against 0.1.0; new ones use ``Cluster.results()``.
+The apiserver's audit hook, which is called after every write, updates the sums in O(1). A Pod's requests count from its binding until its
+removal. This module is kept for programs written against 0.1.0; new code should use ``Cluster.results()``.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -22,8 +22,8 @@ class Allocation:
         self.columns = ("pending", "bound", *columns)
         self._amounts_of = amounts_of or (lambda pod: pod_requests(pod["spec"]))
         self._columns = tuple(columns)
-        self._held: dict[str, Amounts] = {}
-        self._pending: dict[str, None] = {}
+        self._bound: dict[str, Amounts] = {}  # by Pod uid
+        self._pending: dict[str, None] = {}  # the uids of unscheduled Pods
         self._sums = dict.fromkeys(columns, 0)
         self.times_ns: list[int] = []
         self.rows: list[tuple[int, ...]] = []
@@ -38,31 +38,31 @@ class Allocation:
             self._pending[uid] = None
         elif request.subresource == "binding":
             self._pending.pop(uid, None)
-            self._hold(uid, obj)
+            self._allocate(uid, obj)
         elif request.verb == "delete" and ("deletionTimestamp" not in metadata or metadata.get("deletionGracePeriodSeconds") == 0):
             self._pending.pop(uid, None)
             self._release(uid)
         else:
             return
-        row = (len(self._pending), len(self._held), *self._sums.values())
+        row = (len(self._pending), len(self._bound), *self._sums.values())
         if self.times_ns and self.times_ns[-1] == time_ns:
             self.rows[-1] = row
         else:
             self.times_ns.append(time_ns)
             self.rows.append(row)
 
-    def _hold(self, uid: str, pod: Object) -> None:
-        amounts = self._held[uid] = self._amounts_of(pod)
+    def _allocate(self, uid: str, pod: Object) -> None:
+        amounts = self._bound[uid] = self._amounts_of(pod)
         for name in self._columns:
             self._sums[name] += amounts.get(name, 0)
 
     def _release(self, uid: str) -> None:
-        amounts = self._held.pop(uid, {})
+        amounts = self._bound.pop(uid, {})
         for name in self._columns:
             self._sums[name] -= amounts.get(name, 0)
 
     def csv(self, start_ns: int = 0) -> str:
-        """``seconds`` since ``start_ns`` and the columns, a line per instant at which something changed."""
+        """Return CSV with one row per time at which something changed: the ``seconds`` since ``start_ns``, then the columns."""
         lines = [",".join(("seconds", *self.columns))]
         for time_ns, row in zip(self.times_ns, self.rows):
             lines.append(",".join([f"{(time_ns - start_ns) / 1e9:.3f}", *map(str, row)]))

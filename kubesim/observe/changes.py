@@ -1,53 +1,53 @@
-"""Say in few words what changed between two states of an object: ``phase Pending → Running, Ready=True``."""
+"""Summarize the difference between two versions of an object for ``Cluster.follow``, as in ``phase Pending → Running, Ready=True``."""
 
 from typing import Any
 
 from kubesim.types import Object
 
 CHANGES_MAX = 8
-IGNORED = frozenset(("managedFields", "resourceVersion", "generation", "hostIPs", "podIPs", "qosClass", "startTime", "labels"))
-IGNORED |= {"observedGeneration", "terminatingReplicas", "fullyLabeledReplicas", "unavailableReplicas"}
-IMPLIED_CONDITIONS = ("ContainersReady", "PodReadyToStartContainers")  # by Ready, and by the containers' states
-LISTS = ("conditions", "containerStatuses", "initContainerStatuses")
+IGNORED_FIELDS = frozenset(("managedFields", "resourceVersion", "generation", "hostIPs", "podIPs", "qosClass", "startTime", "labels"))
+IGNORED_FIELDS |= {"observedGeneration", "terminatingReplicas", "fullyLabeledReplicas", "unavailableReplicas"}
+IMPLIED_CONDITIONS = ("ContainersReady", "PodReadyToStartContainers")  # not shown: Ready and the container states imply them
+STATUS_LISTS = ("conditions", "containerStatuses", "initContainerStatuses")
 
 
 def changes(old: Object, new: Object) -> str:
-    """The changes of spec, status and metadata, the first ``CHANGES_MAX`` of them."""
-    found: list[str] = []
+    """Describe up to ``CHANGES_MAX`` changes of metadata, spec and status, separated by commas."""
+    descriptions: list[str] = []
     for part in ("metadata", "spec", "status"):
-        _walk("" if part == "status" else part, old.get(part) or {}, new.get(part) or {}, found)
-    if len(found) > CHANGES_MAX:
-        found[CHANGES_MAX:] = [f"and {len(found) - CHANGES_MAX} more"]
-    return ", ".join(found)
+        _diff("" if part == "status" else part, old.get(part) or {}, new.get(part) or {}, descriptions)
+    if len(descriptions) > CHANGES_MAX:
+        descriptions[CHANGES_MAX:] = [f"and {len(descriptions) - CHANGES_MAX} more"]
+    return ", ".join(descriptions)
 
 
 def conditions_of(endpoint: Object) -> str:
-    """The conditions of an endpoint that hold."""
+    """Return the names of an EndpointSlice endpoint's true conditions, or "not ready"."""
     return ", ".join(name for name, value in (endpoint.get("conditions") or {}).items() if value) or "not ready"
 
 
-def _walk(path: str, old: Any, new: Any, found: list[str]) -> None:
+def _diff(path: str, old: Any, new: Any, descriptions: list[str]) -> None:
     if old is new or old == new:
         return
     if isinstance(old, dict) and isinstance(new, dict):
         for key in [*new, *(key for key in old if key not in new)]:
-            if key in IGNORED:
+            if key in IGNORED_FIELDS:
                 continue
-            if key in LISTS:
-                _listed(key, old.get(key) or [], new.get(key) or [], found)
+            if key in STATUS_LISTS:
+                _diff_status_list(key, old.get(key) or [], new.get(key) or [], descriptions)
             else:
-                _walk(f"{path}.{key}" if path else key, old.get(key), new.get(key), found)
+                _diff(f"{path}.{key}" if path else key, old.get(key), new.get(key), descriptions)
         return
-    found.append(f"{path} {_shown(new)}" if old is None else f"{path} {_shown(old)} → {_shown(new)}")
+    descriptions.append(f"{path} {_format_value(new)}" if old is None else f"{path} {_format_value(old)} → {_format_value(new)}")
 
 
-def _listed(key: str, old: list[Object], new: list[Object], found: list[str]) -> None:
-    """Conditions as ``Ready=True``, container statuses as ``main running``."""
+def _diff_status_list(key: str, old: list[Object], new: list[Object], descriptions: list[str]) -> None:
+    """Describe changed conditions as ``Ready=True``, and changed container statuses as ``container main running``."""
     before = {_name(each): _state(key, each) for each in old}
     for each in new:
         name, state = _name(each), _state(key, each)
         if before.get(name) != state and name not in IMPLIED_CONDITIONS:
-            found.append(f"{name}={state}" if key == "conditions" else f"container {name} {state}")
+            descriptions.append(f"{name}={state}" if key == "conditions" else f"container {name} {state}")
 
 
 def _name(entry: Object) -> str:
@@ -66,7 +66,7 @@ def _state(key: str, entry: Object) -> str:
     return "unknown"
 
 
-def _shown(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if value is None:
         return "removed"
     if isinstance(value, dict):

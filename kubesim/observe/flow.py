@@ -1,7 +1,7 @@
-"""Traces one Deployment: every write to it and to the objects it owns, from the apiserver's audit hook.
+"""``Cluster.follow``: trace how one Deployment becomes running Pods, from the writes that the apiserver's audit hook reports.
 
-A step is either a write, with its component, changes and etcd revision, or a reconcile that led to a write, with the revision that it saw.
-Events about the traced objects add what happened outside the API, such as the scheduler's choice and container starts.
+Each step of the trace is a write to the Deployment or an object that it owns, or a reconcile that led to such a write. Events about these
+objects add what happened outside the API, such as the scheduler's choice and container starts.
 """
 
 from collections import Counter
@@ -19,31 +19,31 @@ PODS_MAX = 2  # Pods traced; the others are only counted
 STEPS_MAX = 500
 VERBS = {"create": "create", "update": "update", "patch": "patch", "delete": "delete"}
 EVENT_RESOURCES = ("events", "events.events.k8s.io")
-FOLLOWED = ("deployments.apps", "replicasets.apps", "pods")
+TRACED_RESOURCES = ("deployments.apps", "replicasets.apps", "pods")
 # A kubelet's Events about its container runtime.
 RUNTIME_REASONS = frozenset(("Pulling", "Pulled", "Created", "Started", "Killing", "BackOff", "Failed"))
-RECONCILES = "sees it on its watch and reconciles"
-REPEATS_A_WRITE = tuple(f"event {reason}:" for reason in ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created"))
+RECONCILE_TEXT = "sees it on its watch and reconciles"
+REDUNDANT_EVENT_PREFIXES = tuple(f"event {reason}:" for reason in ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created"))
 NODE_USER = "system:node:"
 Peek = Callable[[str, str, str], Object | None]
 
 
 class Step(NamedTuple):
-    """One thing that happened. ``revision`` is the resourceVersion that was written (or, in a reconcile, seen)."""
+    """One step of the trace. ``revision`` is the resourceVersion that was written or, for a reconcile, read."""
 
     time_ns: int  # since the Deployment was sent
-    component: str
+    component: str  # for a write, followed by its route: "kube-scheduler → apiserver → etcd"
     text: str
-    object: str
+    object: str  # "Kind namespace/name"
     revision: int
 
     @property
     def time(self) -> str:
-        """``+1.250000 s``."""
+        """The time since the Deployment was created, formatted as ``+1.250000 s``."""
         return f"+{self.time_ns // SECOND}.{self.time_ns % SECOND // 1000:06d} s"
 
     def as_dict(self) -> Object:
-        """For JSON."""
+        """Return the step as a JSON-serialisable dict."""
         return {
             "seconds": self.time_ns / SECOND,
             "component": self.component,
@@ -68,27 +68,29 @@ class Flow:
         self.pods_omitted = 0
         self.steps_omitted = 0
         self._start_ns = 0
-        self._followed: dict[str, Object] = {}  # uid -> last state
-        self._omitted: set[str] = set()
-        self._pods = 0
-        self._reconciles: dict[str, tuple[int, str, Object]] = {}  # controller -> its last reconcile, not yet in ``steps``
+        self._traced: dict[str, Object] = {}  # uid -> last state
+        self._omitted_pod_uids: set[str] = set()
+        self._traced_pod_count = 0
+        # The last reconcile of each controller that is not yet in ``steps``, as (time, text, object).
+        self._reconciles: dict[str, tuple[int, str, Object]] = {}
 
     def on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Audit hook: add a step if the write concerns a traced object."""
         resource = request.resource
-        if resource in FOLLOWED:
+        if resource in TRACED_RESOURCES:
             self._object_written(time_ns, request, obj, revision)
         elif resource in EVENT_RESOURCES:
             self._event_written(time_ns, obj, revision)
-        elif resource == "endpointslices.discovery.k8s.io" and self._shows_followed(obj):
-            self._tell(time_ns, request.user, f"{VERBS.get(request.verb, request.verb)}: {_endpoints(obj)}", obj, revision)
+        elif resource == "endpointslices.discovery.k8s.io" and self._has_traced_endpoint(obj):
+            text = f"{VERBS.get(request.verb, request.verb)}: {_describe_endpoints(obj)}"
+            self._add_write_step(time_ns, request.user, text, obj, revision)
 
     def on_reconcile(self, time_ns: int, controller: str, resource: str, key: str) -> None:
         """Note a reconcile of a traced object. It becomes a step only if the controller then writes."""
         namespace, _, name = key.rpartition("/")
         obj = self._peek(resource, namespace, name)
-        if obj is not None and obj["metadata"]["uid"] in self._followed:
-            self._reconciles[controller] = (time_ns, RECONCILES, obj)
+        if obj is not None and obj["metadata"]["uid"] in self._traced:
+            self._reconciles[controller] = (time_ns, RECONCILE_TEXT, obj)
 
     def section(self) -> Section:
         """Return the main steps as a table of a report."""
@@ -96,7 +98,7 @@ class Flow:
         return replace(section, text=" ".join([section.text, *self.omitted()]))
 
     def omitted(self) -> list[str]:
-        """What was not followed, in sentences."""
+        """Return lines that say how many Pods and steps were left out of the trace."""
         counts = {"Pods the same way": self.pods_omitted, "steps": self.steps_omitted}
         return [f"… and {count:,} more {what}" for what, count in counts.items() if count]
 
@@ -111,61 +113,62 @@ class Flow:
         uid = metadata["uid"]
         if not self.name and request.resource == "deployments.apps" and request.verb == "create":
             self.namespace, self.name, self._start_ns = metadata["namespace"], metadata["name"], time_ns
-        elif uid not in self._followed and not self._adopt(request, obj):
+        elif uid not in self._traced and not self._start_tracing(request, obj):
             return
-        old = self._followed.get(uid)
-        self._followed[uid] = obj
+        old = self._traced.get(uid)
+        self._traced[uid] = obj
         text = VERBS.get(request.verb, request.verb)
         if request.subresource:
             text = f"{text} {request.subresource}"
-        detail = _born(obj) if old is None else changes(old, obj)
+        detail = _describe_new_object(obj) if old is None else changes(old, obj)
         if request.verb == "delete":
             gone = self._peek(request.resource, metadata["namespace"], metadata["name"]) is None
-            detail = "gone" if gone else detail or "marked for deletion"
-        self._tell(time_ns, request.user, f"{text}: {detail}" if detail else text, obj, revision)
+            detail = "gone" if gone else (detail or "marked for deletion")
+        self._add_write_step(time_ns, request.user, f"{text}: {detail}" if detail else text, obj, revision)
 
-    def _adopt(self, request: Request, obj: Object) -> bool:
+    def _start_tracing(self, request: Request, obj: Object) -> bool:
         """Whether to start tracing an object: its owner is traced and, for a Pod, PODS_MAX is not reached."""
         references = obj["metadata"].get("ownerReferences") or ()
-        if not any(each["uid"] in self._followed for each in references):
+        if not any(each["uid"] in self._traced for each in references):
             return False
         if request.resource == "pods":
             uid = obj["metadata"]["uid"]
-            if uid not in self._omitted and self._pods >= PODS_MAX:
-                self._omitted.add(uid)
+            if uid not in self._omitted_pod_uids and self._traced_pod_count >= PODS_MAX:
+                self._omitted_pod_uids.add(uid)
                 self.pods_omitted += 1
-            if uid in self._omitted:
+            if uid in self._omitted_pod_uids:
                 return False
-            self._pods += 1
+            self._traced_pod_count += 1
         return True
 
     def _event_written(self, time_ns: int, event: Object, revision: int) -> None:
         regarding = event.get("involvedObject") or event.get("regarding") or {}
-        found = self._followed.get(regarding.get("uid", ""))
+        found = self._traced.get(regarding.get("uid", ""))
         if found is None:
             return
         source = event.get("source") or {}
         component = event.get("reportingComponent") or source.get("component") or "unknown"
         message = event.get("message") or event.get("note") or ""
         host = source.get("host") or (event.get("reportingInstance") if component == "kubelet" else "")
-        teller = f"{component} {host}" if host else component
+        reporter = f"{component} {host}" if host else component
         if event.get("reason") in RUNTIME_REASONS:
-            teller += " → CRI"
-        self._tell(time_ns, teller, f"event {event.get('reason')}: {message}", found, revision)
+            reporter += " → CRI"
+        self._add_write_step(time_ns, reporter, f"event {event.get('reason')}: {message}", found, revision)
 
-    def _shows_followed(self, piece: Object) -> bool:
-        return any((each.get("targetRef") or {}).get("uid") in self._followed for each in piece.get("endpoints") or ())
+    def _has_traced_endpoint(self, endpoint_slice: Object) -> bool:
+        return any((each.get("targetRef") or {}).get("uid") in self._traced for each in endpoint_slice.get("endpoints") or ())
 
-    def _tell(self, time_ns: int, component: str, text: str, obj: Object, revision: int) -> None:
-        looked = self._reconciles.pop(component, None)
-        if looked is not None:
-            seen_ns, what, seen = looked
+    def _add_write_step(self, time_ns: int, component: str, text: str, obj: Object, revision: int) -> None:
+        """Add a step for a write, preceded by the reconcile that led to it, if any."""
+        reconcile = self._reconciles.pop(component, None)
+        if reconcile is not None:
+            seen_ns, what, seen = reconcile
             self._append(seen_ns, component, what, seen, int(seen["metadata"]["resourceVersion"]))
         if component.startswith(NODE_USER):
             component = f"kubelet {component.removeprefix(NODE_USER)}"
-        way = "apiserver → etcd" if self._via is None else self._via()
-        arrow = component if text.startswith("event ") else f"{component} → {way}"
-        self._append(time_ns, arrow, text, obj, revision)
+        hops = "apiserver → etcd" if self._via is None else self._via()
+        origin = component if text.startswith("event ") else f"{component} → {hops}"
+        self._append(time_ns, origin, text, obj, revision)
 
     def _append(self, time_ns: int, component: str, text: str, obj: Object, revision: int) -> None:
         if len(self.steps) >= STEPS_MAX:
@@ -178,16 +181,16 @@ class Flow:
 def flow_section(steps: Sequence[Step]) -> Section:
     """Return the main steps as a table. The route that most writes take is stated once, below it."""
     routes = Counter(route for step in steps if (route := step.component.partition(" → ")[2]) not in ("", "CRI"))
-    usual = routes.most_common(1)[0][0] if routes else ""
+    usual_route = routes.most_common(1)[0][0] if routes else ""
     rows = []
     for step in _main_steps(steps):
         component, _, route = step.component.partition(" → ")
         kind, _, name = step.object.partition(" ")
         text = f"runtime: {step.text.partition(': ')[2]}" if route == "CRI" else step.text
-        text += "" if route in ("", "CRI", usual) else f" (via {route})"
+        text += "" if route in ("", "CRI", usual_route) else f" (via {route})"
         label = f"Pod {name.rpartition('-')[2]}" if kind == "Pod" else kind
         rows.append((f"{step.time_ns / SECOND:.3f}", component, label, text))
-    note = f"Writes go component → {usual}. Shown are {len(rows)} of {len(steps)} steps; --json has all."
+    note = f"Writes go component → {usual_route}. Shown are {len(rows)} of {len(steps)} steps; --json has all."
     heading = f"The path of {steps[0].object}, in virtual seconds" if steps else ""
     return Section(heading, ("time", "component", "object", "step"), rows, note)
 
@@ -198,13 +201,14 @@ def _main_steps(steps: Sequence[Step]) -> Iterator[Step]:
     for step in sorted(steps, key=lambda step: step.time_ns):
         is_count = step.text.startswith("update status") and not step.object.startswith("Pod ") and "readyReplicas" not in step.text
         is_minor = is_count and "Failure" not in step.text and "Progressing=False" not in step.text
-        if not (is_minor or step.text.startswith(REPEATS_A_WRITE) or (step.text == RECONCILES and step.component in reconciled)):
+        is_later_reconcile = step.text == RECONCILE_TEXT and step.component in reconciled
+        if not (is_minor or step.text.startswith(REDUNDANT_EVENT_PREFIXES) or is_later_reconcile):
             yield step
-        if step.text == RECONCILES:
+        if step.text == RECONCILE_TEXT:
             reconciled.add(step.component)
 
 
-def _born(obj: Object) -> str:
+def _describe_new_object(obj: Object) -> str:
     """Describe a new object: its replicas, images and owner."""
     spec = obj["spec"]
     owner = next((each for each in obj["metadata"].get("ownerReferences") or () if each.get("controller")), None)
@@ -214,6 +218,6 @@ def _born(obj: Object) -> str:
     return f"{text}, owned by {owner['kind']} {owner['name']}" if owner else text
 
 
-def _endpoints(piece: Object) -> str:
-    shown = [f"{each['addresses'][0]} ({conditions_of(each)})" for each in piece.get("endpoints") or ()]
+def _describe_endpoints(endpoint_slice: Object) -> str:
+    shown = [f"{each['addresses'][0]} ({conditions_of(each)})" for each in endpoint_slice.get("endpoints") or ()]
     return ", ".join(shown[:4]) + (f" and {len(shown) - 4} more" if len(shown) > 4 else "")

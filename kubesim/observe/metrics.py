@@ -1,6 +1,7 @@
-"""Count the writes of a run and time each Pod from its creation to Running, from the apiserver's audit hook.
+"""Count the API writes of a simulation, and measure each Pod's latency from creation to binding and to Running.
 
-One call per write, no object is kept. A Pod's times are virtual; percentiles are nearest-rank (an observed value, never between two).
+The apiserver's audit hook calls ``Metrics`` once per write; no objects are kept. Latencies are in virtual time. Percentiles use the
+nearest-rank method, so each is an observed value.
 """
 
 from collections import Counter
@@ -18,6 +19,7 @@ class Metrics(Tally):
     """An audit hook that collects a run's write counts and Pod latencies."""
 
     def __init__(self) -> None:
+        # Measure the time from creation to the binding, and to the first status write with the phase Running.
         super().__init__(POD_RESOURCE, {"binding": "", "status": "Running"})
 
     @property

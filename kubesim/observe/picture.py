@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from kubesim.kernel.time import HOUR, MINUTE, SECOND
 
-WIDTH, PANEL_HEIGHT, LEFT, RIGHT, TOP, GAP = 960, 190, 64, 24, 56, 50
+WIDTH, PANEL_HEIGHT, LEFT, RIGHT, TOP, GAP = 960, 190, 64, 24, 56, 50  # pixels; LEFT, RIGHT and TOP are margins
 TICKS_MAX = 8
 COLOURS = ("#4269d0", "#e08a00", "#d6425b", "#2f9e8f", "#3ca951", "#a463f2", "#6b93d6", "#9c6b4e")
 UNITS = (("day", 24 * HOUR), ("hour", HOUR), ("minute", MINUTE), ("second", SECOND))
@@ -24,7 +24,7 @@ class Panel(NamedTuple):
 
 
 def draw(title: str, times_ns: Sequence[int], panels: Sequence[Panel]) -> str:
-    """An SVG document; ``times_ns`` ascend from 0, the last one is the end of the axis. O(times * lines)."""
+    """Return an SVG document. ``times_ns`` ascend from 0, and the last one ends the time axis. O(times * lines)."""
     span_ns = max(times_ns[-1] if times_ns else 0, 1)
     height = TOP + len(panels) * (PANEL_HEIGHT + GAP)
     parts = [
@@ -48,36 +48,36 @@ def _panel(panel: Panel, y: int, times_ns: Sequence[int], span_ns: int, colours:
         height = bottom - tick * PANEL_HEIGHT / count
         yield f'<path d="M{LEFT},{height:.1f}H{WIDTH - RIGHT}" stroke="{"#e4e4e4" if tick else "#999"}"/>'
         yield f'<text x="{LEFT - 8}" y="{height + 4:.1f}" text-anchor="end">{tick * step:g}{panel.unit}</text>'
-    across = (WIDTH - LEFT - RIGHT) / span_ns
-    unit, unit_ns = next(((name, long_ns) for name, long_ns in UNITS if span_ns >= 2 * long_ns), UNITS[-1])
-    every = tick_step(span_ns / unit_ns)
-    for tick in range(int(span_ns / unit_ns / every) + 1):
-        text = f"{tick * every:g}" if tick else f"{unit} 0"
-        yield f'<text x="{LEFT + tick * every * unit_ns * across:.1f}" y="{bottom + 16}" text-anchor="middle">{text}</text>'
+    pixels_per_ns = (WIDTH - LEFT - RIGHT) / span_ns
+    unit, unit_ns = next(((name, length_ns) for name, length_ns in UNITS if span_ns >= 2 * length_ns), UNITS[-1])
+    tick_interval = tick_step(span_ns / unit_ns)
+    for tick in range(int(span_ns / unit_ns / tick_interval) + 1):
+        text = f"{tick * tick_interval:g}" if tick else f"{unit} 0"
+        yield f'<text x="{LEFT + tick * tick_interval * unit_ns * pixels_per_ns:.1f}" y="{bottom + 16}" text-anchor="middle">{text}</text>'
     yield f'<text x="{LEFT}" y="{y - 8}" font-weight="bold">{_escaped(panel.title)}</text>'
     x = LEFT + 20 + 7 * len(panel.title)
     for name, values in panel.lines.items():
         colour, label = next(colours), f"{name}, at most {peaks[name]:.3g}{panel.unit}"
-        path = steps([time_ns * across for time_ns in times_ns], [value * PANEL_HEIGHT / (count * step) for value in values])
+        path = steps([time_ns * pixels_per_ns for time_ns in times_ns], [value * PANEL_HEIGHT / (count * step) for value in values])
         yield f'<path d="{path}" transform="translate({LEFT},{bottom}) scale(1,-1)" fill="none" stroke="{colour}"/>'
         yield f'<rect x="{x}" y="{y - 17}" width="10" height="10" fill="{colour}"/>'
         yield f'<text x="{x + 15}" y="{y - 8}">{_escaped(label)}</text>'
         x += 36 + 6 * len(label)
 
 
-def steps(places: Sequence[float], heights: Sequence[float]) -> str:
+def steps(positions: Sequence[float], heights: Sequence[float]) -> str:
     """Return the SVG path of a step line. Values in the same pixel column are reduced to their minimum, maximum and last.
 
     >>> steps([0, 10, 10.2, 10.4, 20], [1, 5, 0, 2, 2])
     'M0,0H0V1.0H10V0.0V5.0V2.0H20V2.0'
     """
     columns: dict[int, list[float]] = {}
-    for place, height in zip(places, heights):
-        columns.setdefault(round(place), []).append(height)
+    for position, height in zip(positions, heights):
+        columns.setdefault(round(position), []).append(height)
     moves = ["M0,0"]
-    for place, found in columns.items():
-        stops = [min(found), max(found), found[-1]] if len(found) > 1 else found
-        moves += [f"H{place}", *(f"V{stop:.1f}" for stop in stops)]
+    for position, column_heights in columns.items():
+        stops = [min(column_heights), max(column_heights), column_heights[-1]] if len(column_heights) > 1 else column_heights
+        moves += [f"H{position}", *(f"V{stop:.1f}" for stop in stops)]
     return "".join(moves)
 
 

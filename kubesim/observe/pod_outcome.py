@@ -1,4 +1,4 @@
-"""What the results keep of a Pod: its requests, where it ran, why it waited and why it ended."""
+"""The compact record of a Pod that ``Cluster.results()`` reports: its requests, its node, why it waited and why it ended."""
 
 import re
 from collections.abc import Mapping
@@ -11,13 +11,13 @@ from kubesim.types import Object
 
 FINISHED = ("Succeeded", "Failed")
 PREEMPTED = "PreemptionByScheduler"
-_LACK = "Insufficient "
+_INSUFFICIENT = "Insufficient "
 _COUNT = re.compile(r"(?:^|, )\d+ ")
 _NO_NODE = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: |$)", re.DOTALL)
 
 
 class PodOutcome(NamedTuple):
-    """A Pod without its times. docs/reference/results.md describes the fields that are columns."""
+    """Everything recorded about a Pod except its timestamps. docs/reference/results.md describes the fields that become columns."""
 
     namespace: str
     name: str
@@ -29,9 +29,9 @@ class PodOutcome(NamedTuple):
     wait_reason: str
     amounts: Mapping[str, int]
     shared_gpu: int | None  # the index of the GPU that it has a share of
-    is_daemon: bool  # a DaemonSet's or static Pod, which does not make its node "in use"
-    is_batch: bool  # it is meant to finish
-    finished: bool  # it ended by itself
+    is_daemon: bool  # a DaemonSet Pod or static Pod; a node that has only such Pods counts as unused
+    is_batch: bool  # its restartPolicy is not Always
+    finished: bool  # it succeeded or failed without being deleted or disrupted
 
 
 def amounts(resources: Mapping[str, int], gpu_share: int = 0) -> dict[str, int]:
@@ -41,7 +41,7 @@ def amounts(resources: Mapping[str, int], gpu_share: int = 0) -> dict[str, int]:
 
 
 def pod_amounts(pod: Object) -> dict[str, int]:
-    """Return what a Pod takes from its node, a Pod slot included."""
+    """Return the resources that a Pod occupies on its node, including one Pod slot."""
     return {**amounts(pod_requests(pod["spec"]), share_of(pod["metadata"].get("labels") or {})), PODS: 1}
 
 
@@ -72,14 +72,17 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
 def _cause(message: str) -> str:
     """The scheduler's message without its node counts, so that equal causes are equal strings."""
     found = _NO_NODE.match(message)
-    return message if found is None else _joined(tuple(_COUNT.split(found[1])))
+    return message if found is None else _join_reasons(tuple(_COUNT.split(found[1])))
 
 
 @lru_cache(maxsize=1024)
-def _joined(counted: tuple[str, ...]) -> str:
-    reasons = sorted({reason.replace(SHARE_RESOURCE, "gpu").replace(_LACK + GPU, _LACK + "gpu") for reason in counted})
-    lacking = ", ".join(reason.removeprefix(_LACK) for reason in reasons if reason.startswith(_LACK))
-    return "; ".join(filter(None, [lacking and _LACK + lacking, *(reason for reason in reasons if not reason.startswith(_LACK))]))
+def _join_reasons(raw_reasons: tuple[str, ...]) -> str:
+    """Join the distinct reasons in sorted order. The "Insufficient ..." reasons are merged into one, which comes first."""
+    reasons = sorted({each.replace(SHARE_RESOURCE, "gpu").replace(_INSUFFICIENT + GPU, _INSUFFICIENT + "gpu") for each in raw_reasons})
+    lacking = ", ".join(reason.removeprefix(_INSUFFICIENT) for reason in reasons if reason.startswith(_INSUFFICIENT))
+    shortage = _INSUFFICIENT + lacking if lacking else ""
+    others = (reason for reason in reasons if not reason.startswith(_INSUFFICIENT))
+    return "; ".join(filter(None, [shortage, *others]))
 
 
 def _condition(status: Object, kind: str, value: str) -> Object:
@@ -87,6 +90,7 @@ def _condition(status: Object, kind: str, value: str) -> Object:
 
 
 def _interruption(metadata: Object, status: Object) -> str:
+    """Return why an ended Pod was disrupted or deleted, or "" if it finished by itself."""
     deleted = "deletionTimestamp" in metadata or status.get("phase") not in FINISHED
     return _condition(status, "DisruptionTarget", "True").get("reason") or ("Deleted" if deleted else "")
 

@@ -1,7 +1,7 @@
-"""Record the life of every Pod and node from the apiserver's audit hook, for ``Cluster.results()``.
+"""Record the history of every Pod and node for ``Cluster.results()``. The apiserver's audit hook calls the recorder after each write.
 
-The hook notes times and keeps a reference to the stored object. Everything else is derived once, when the Pod ends or the results
-are read. The recorder sends no request and schedules no event, so it cannot change a run.
+For speed, a write only stores timestamps and a reference to the stored object. Everything else is derived when the Pod ends or the results
+are read. The recorder sends no request and schedules no event, so it cannot affect the simulation.
 """
 
 import json
@@ -17,7 +17,7 @@ from kubesim.observe.pod_outcome import FINISHED, PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
 from kubesim.types import Object
 
-ARCHIVED_TOGETHER = 256
+ARCHIVED_TOGETHER = 256  # the records of removed Pods are compressed in batches of this size
 
 
 @dataclass(slots=True)
@@ -31,7 +31,7 @@ class PodRecord:
     ready_ns: int | None = None
     ended_ns: int | None = None
     unbound_status: Object | None = None  # the last status without a node: it says why the Pod waited
-    resizes: tuple[tuple[int, Object], ...] = ()  # (time, the Pod until then)
+    resizes: tuple[tuple[int, Object], ...] = ()  # (time of the resize, the Pod before it)
     number: int = 0  # position in order of creation
 
     def outcome(self) -> PodOutcome:
@@ -43,7 +43,7 @@ _values_of = attrgetter(*(field.name for field in fields(PodRecord)))
 
 
 class NodeState(NamedTuple):
-    """A node from ``time_ns`` on; ``node`` is None once it is removed."""
+    """The state of a node from ``time_ns`` on. ``node`` is None once the node is removed."""
 
     time_ns: int
     node: Object | None
@@ -55,8 +55,9 @@ def is_removal(request: Request, obj: Object, revision: int) -> bool:
     metadata = obj["metadata"]
     if "deletionTimestamp" not in metadata:
         return request.verb in ("delete", "deletecollection")
-    is_held = metadata.get("finalizers") or metadata.get("deletionGracePeriodSeconds")
-    return not is_held or metadata["resourceVersion"] != str(revision)  # dropping the last finalizer is audited with the old object
+    is_deletion_pending = metadata.get("finalizers") or metadata.get("deletionGracePeriodSeconds")
+    # The write that removes the last finalizer is audited with the old object, whose resourceVersion is then stale.
+    return not is_deletion_pending or metadata["resourceVersion"] != str(revision)
 
 
 class Recorder(WriteObserver):
@@ -68,8 +69,8 @@ class Recorder(WriteObserver):
         self.nodes: dict[str, list[NodeState]] = {}
         self.on_pod_end: list[Callable[[PodOutcome], object]] = []
         self._objects = objects
-        self._removed: dict[str, None] = {}  # uids among ``pods``, oldest first
-        self._archives: list[bytes] = []  # records of Pods that were removed long ago
+        self._removed: dict[str, None] = {}  # the uids of removed Pods that are still in ``pods``, oldest first
+        self._archives: list[bytes] = []  # compressed batches of the records of Pods that were removed earlier
         self.resync(start_ns)
         for record in self.pods.values():
             record.initial = record.bound_ns is not None or record.ended_ns is not None
@@ -81,7 +82,10 @@ class Recorder(WriteObserver):
         return sorted((*archived, *self.pods.values()), key=attrgetter("number"))
 
     def _archive(self, uid: str) -> None:
-        """Compress the records of removed Pods. The latest stay, because another apiserver may still audit an earlier write."""
+        """Mark a Pod as removed, and compress the oldest batch of removed Pods once there are two batches.
+
+        The newer batch stays in ``pods``, because another apiserver may still audit an earlier write to one of its Pods.
+        """
         self._removed[uid] = None
         if len(self._removed) == 2 * ARCHIVED_TOGETHER:
             uids = list(self._removed)

@@ -1,8 +1,8 @@
-"""Count the replicas of each workload and the endpoints of each Service over time, from the apiserver's audit hook.
+"""Count the replicas of each workload and the endpoints of each Service over time. The apiserver's audit hook reports each write.
 
-A Pod serves while it is Ready, is not terminating, and its node runs and can be reached. The API shows a lost node's Pods as Ready for
-another 50 seconds, but clients get no response from them. Results, demand and the what-if questions all use this one definition.
-Counting sends no request and schedules no event, so it cannot change a run.
+A Pod "serves" while it is Ready, is not terminating, and its node is running and reachable. This is stricter than the API, which shows the
+Pods of a lost node as Ready for another 50 seconds although they no longer respond. ``Cluster.results``, ``Cluster.set_demand`` and the
+what-if analyses all use this definition. Counting sends no request and schedules no event, so it cannot affect the simulation.
 """
 
 from array import array
@@ -41,13 +41,13 @@ class Row(NamedTuple):
 
 
 class Group:
-    """The Pods of a workload or of a selector.
+    """The replica counts of one workload or one selector, with their history.
 
     Attributes:
         desired: A workload's ``spec.replicas``, or 1 for a selector; 0 once it is deleted.
         replicas: Its Pods that have a node and have not ended.
-        ready: Those that serve.
-        listeners: Called with a Pod, and whether it serves from now on.
+        ready: How many of these Pods serve.
+        listeners: Called as ``listener(pod, serves)`` when a Pod starts or stops serving.
     """
 
     __slots__ = ("_log", "desired", "key", "listeners", "ready", "replicas")
@@ -56,10 +56,10 @@ class Group:
         self.key = key
         self.desired = self.replicas = self.ready = 0
         self.listeners: tuple[Callable[[Object, bool], object], ...] = ()
-        self._log = array("q")  # the rows, flattened
+        self._log = array("q")  # four integers per ``Row``, so index -4 is the time of the last row
 
     def note(self, time_ns: int) -> None:
-        """Log the present counts. Of several changes in one instant, the last stays."""
+        """Append the current counts to the history, replacing an entry with the same timestamp."""
         log = self._log
         if log and log[-4] == time_ns:
             del log[-4:]
@@ -113,7 +113,7 @@ class Replicas(WriteObserver):
                 self._observe(now_ns, resource, obj, False)
 
     def group(self, key: Key) -> Group:
-        """The group of this key; an empty one if there was none."""
+        """Return the group with this key, creating an empty one if necessary."""
         if key not in self.groups:
             self.groups[key] = Group(key)
         return self.groups[key]
@@ -164,13 +164,13 @@ class Replicas(WriteObserver):
             before = member.pod["metadata"]
             if is_member and before.get("labels") == metadata.get("labels") and controller_of(member.pod) == controller_of(pod):
                 member.pod, member.is_ready = pod, is_ready
-                self._update(member, time_ns)
+                self._update_serving(member, time_ns)
                 return
-            self._leave(member, time_ns)
+            self._remove_pod(member, time_ns)
         if is_member:
-            self._join(pod, is_ready, time_ns)
+            self._add_pod(pod, is_ready, time_ns)
 
-    def _join(self, pod: Object, is_ready: bool, time_ns: int) -> None:
+    def _add_pod(self, pod: Object, is_ready: bool, time_ns: int) -> None:
         workload = workload_of(pod)
         keys = self.selecting(pod) if workload is None else (workload, *self.selecting(pod))
         member = self._members[pod["metadata"]["uid"]] = _Member(pod, is_ready, tuple(map(self.group, keys)))
@@ -178,22 +178,22 @@ class Replicas(WriteObserver):
         for group in member.groups:
             group.replicas += 1
             group.note(time_ns)
-        self._update(member, time_ns)
+        self._update_serving(member, time_ns)
 
-    def _leave(self, member: _Member, time_ns: int) -> None:
+    def _remove_pod(self, member: _Member, time_ns: int) -> None:
         member.is_ready = False
-        self._update(member, time_ns)
+        self._update_serving(member, time_ns)
         for group in member.groups:
             group.replicas -= 1
             group.note(time_ns)
         uid = member.pod["metadata"]["uid"]
         del self._members[uid]
-        for index, value in self._places(member):
+        for index, value in self._index_entries(member):
             del index[value][uid]
             if not index[value]:
                 del index[value]
 
-    def _update(self, member: _Member, time_ns: int) -> None:
+    def _update_serving(self, member: _Member, time_ns: int) -> None:
         serves = member.is_ready and member.pod["spec"]["nodeName"] not in self._unreachable
         if serves != member.serves:
             member.serves = serves
@@ -206,9 +206,13 @@ class Replicas(WriteObserver):
     def set_reachable(self, node: str, is_reachable: bool, time_ns: int) -> None:
         """Note that a node has stopped or is cut off, or that it is back."""
         if is_reachable == (node in self._unreachable):
-            (self._unreachable.discard if is_reachable else self._unreachable.add)(node)
-            for member in self.indexed()[0].get(node, {}).values():
-                self._update(member, time_ns)
+            if is_reachable:
+                self._unreachable.discard(node)
+            else:
+                self._unreachable.add(node)
+            by_node, _ = self.indexed()
+            for member in by_node.get(node, {}).values():
+                self._update_serving(member, time_ns)
 
     def select(self, key: Key, selector: selectors.Selector | None, time_ns: int) -> None:
         """Count the Pods that a selector matches in the key's namespace, from now on; with None, stop counting them."""
@@ -233,13 +237,13 @@ class Replicas(WriteObserver):
     def _matching(self, namespace: str, selector: selectors.Selector) -> list[_Member]:
         if not self._members:
             return []
-        by_label = self.indexed()[1]
+        _, by_label = self.indexed()
         candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self._members)
         pods = ((member, member.pod["metadata"]) for member in candidates.values())
         return [member for member, metadata in pods if metadata["namespace"] == namespace and selector.matches(labels_of(member.pod))]
 
     def indexed(self) -> tuple[dict[object, dict[str, _Member]], ...]:
-        """Index the Pods by node and by label from now on. Most runs never need that."""
+        """Return the Pod indexes (by node name, by label pair). They are built on first use, since most runs never need them."""
         if not self._indexes:
             self._indexes = {}, {}
             for member in self._members.values():
@@ -247,10 +251,11 @@ class Replicas(WriteObserver):
         return self._indexes
 
     def _index(self, member: _Member) -> None:
-        for index, value in self._places(member) if self._indexes else ():
+        for index, value in self._index_entries(member) if self._indexes else ():
             index.setdefault(value, {})[member.pod["metadata"]["uid"]] = member
 
-    def _places(self, member: _Member) -> Iterator[tuple[dict[object, dict[str, _Member]], object]]:
+    def _index_entries(self, member: _Member) -> Iterator[tuple[dict[object, dict[str, _Member]], object]]:
+        """Yield each (index, key) under which a Pod is listed, or nothing if the indexes have not been built."""
         if self._indexes:
             by_node, by_label = self._indexes
             yield by_node, member.pod["spec"]["nodeName"]

@@ -1,4 +1,4 @@
-"""A cluster's summary as a report, for the terminal, Markdown, HTML and notebooks."""
+"""Turn the dict from ``Cluster.summary()`` into a ``Report``, which can be shown in a terminal or a notebook, or as Markdown or HTML."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -16,23 +16,24 @@ LATENCIES = {"create_to_scheduled": "bound to a node", "create_to_running": "Run
 
 
 def summary_report(result: Object, flow: Flow | None = None, title: str = "kubesim run") -> Report:
-    """Return the report of ``Cluster.summary()``, with wall time and memory if it has them, and with the steps of a flow."""
+    """Return a report of ``Cluster.summary()``, including wall time and memory if present. ``flow`` adds a Deployment's trace."""
     waits = [(each["object"], each["count"], each["waits_for"]) for each in result["waits"]]
     sections = [
         Section("Not running, and why", ("object", "count", "waits for"), waits),
         *([flow.section()] if flow else []),
         *_workloads(result),
         _latencies(result),
-        Section("Run", ("", ""), list(_facts(result))),
+        Section("Run", ("", ""), list(_run_statistics(result))),
         *_writes(result),
     ]
-    is_well = not waits and result["pods"]["phases"].keys() <= {"Running", "Succeeded"}
-    return Report(title, _answer(result), "good" if is_well else "bad", sections=[each for each in sections if each.rows])
+    is_healthy = not waits and result["pods"]["phases"].keys() <= {"Running", "Succeeded"}
+    return Report(title, _headline(result), "good" if is_healthy else "bad", sections=[each for each in sections if each.rows])
 
 
 def with_results(summary: Report, results: Report) -> Report:
-    """Add the figures, charts and warnings of ``Results.report``, which also knows of Pods that are gone."""
-    by_heading = {section.heading: section for section in (*summary.sections, *results.sections)}  # those of the results have charts
+    """Merge a summary report with the figures, charts and warnings of ``Results.report``, which also covers deleted Pods."""
+    # Where both reports have a section, the one from the results wins, because it has charts.
+    by_heading = {section.heading: section for section in (*summary.sections, *results.sections)}
     sections = sorted(by_heading.values(), key=lambda section: (section.collapsed, section.heading == "Run"))
     verdict = "bad" if results.verdict == "bad" else summary.verdict
     return replace(results, title=summary.title, answer=summary.answer, verdict=verdict, sections=sections)
@@ -44,14 +45,16 @@ def render(result: Object, form: str, steps: Sequence[Step] = ()) -> str:
     return replace(report, sections=[*report.sections, *([flow_section(steps)] if steps else [])]).render(form)
 
 
-def _answer(result: Object) -> str:
-    count, phases, nodes = result["pods"]["count"], result["pods"]["phases"], counted(result["nodes"]["count"], "node")
+def _headline(result: Object) -> str:
+    count, phases = result["pods"]["count"], result["pods"]["phases"]
+    nodes = counted(result["nodes"]["count"], "node")
     if down := result["nodes"]["count"] - result["nodes"]["ready"]:
         nodes += f" ({down:,} not ready)"
     if not count:
         state = f"There are no Pods on the {nodes}."
     elif phases.keys() == {"Running"}:
-        state = f"{'All ' * (count > 2)}{counted(count, 'Pod')} {'is' if count == 1 else 'are'} Running in a cluster of {nodes}."
+        prefix = "All " if count > 2 else ""
+        state = f"{prefix}{counted(count, 'Pod')} {'is' if count == 1 else 'are'} Running in a cluster of {nodes}."
     else:
         state = f"{counted(count, 'Pod')} in a cluster of {nodes}: {', '.join(f'{n:,} {phase}' for phase, n in phases.items())}."
     if waiting := list(dict.fromkeys(each["object"] for each in result["waits"])):
@@ -62,19 +65,21 @@ def _answer(result: Object) -> str:
 
 
 def _workloads(result: Object) -> Iterator[Section]:
-    deployments = [(_place(each), each["available"], each["replicas"]) for each in result["deployments"]]
-    lacking = [row for row in deployments if row[1] < row[2]]
-    yield _listed("Deployments", ("name", "available", "replicas"), deployments, lacking, "have all their replicas available")
-    services = [(name, each["endpoints"]) for each in result["services"] if (name := _place(each)) != "default/kubernetes"]
-    yield _listed("Services", ("name", "endpoints"), services, [row for row in services if not row[1]], "have endpoints")
+    deployments = [(_qualified_name(each), each["available"], each["replicas"]) for each in result["deployments"]]
+    lacking = [(name, available, replicas) for name, available, replicas in deployments if available < replicas]
+    yield _health_section("Deployments", ("name", "available", "replicas"), deployments, lacking, "have all their replicas available")
+    services = [(name, each["endpoints"]) for each in result["services"] if (name := _qualified_name(each)) != "default/kubernetes"]
+    without_endpoints = [(name, endpoints) for name, endpoints in services if not endpoints]
+    yield _health_section("Services", ("name", "endpoints"), services, without_endpoints, "have endpoints")
 
 
-def _listed(heading: str, columns: Sequence[str], rows: Sequence[Any], wrong: Sequence[Any], healthy: str) -> Section:
-    if len(rows) <= LISTED_MAX or len(wrong) == len(rows):
+def _health_section(heading: str, columns: Sequence[str], rows: Sequence[Any], unhealthy: Sequence[Any], healthy_text: str) -> Section:
+    """Return a table of all rows or, if there are many, of only the unhealthy rows with a count of the others."""
+    if len(rows) <= LISTED_MAX or len(unhealthy) == len(rows):
         return Section(heading, columns, rows)
-    if not wrong:
-        return Section(heading, ("",), [(f"All {len(rows):,} {healthy}.",)])
-    return Section(heading, columns, wrong, f"The other {len(rows) - len(wrong):,} {healthy}.")
+    if not unhealthy:
+        return Section(heading, ("",), [(f"All {len(rows):,} {healthy_text}.",)])
+    return Section(heading, columns, unhealthy, f"The other {len(rows) - len(unhealthy):,} {healthy_text}.")
 
 
 def _latencies(result: Object) -> Section:
@@ -86,8 +91,9 @@ def _latencies(result: Object) -> Section:
     return Section("Pod start-up, in virtual seconds", ("from created to", "Pods", "median", "99th percentile", "longest"), rows)
 
 
-def _facts(result: Object) -> Iterator[tuple[str, str]]:
-    placed, events = result["pods"]["placements"], sum(result["writes"].get("events", {}).values())
+def _run_statistics(result: Object) -> Iterator[tuple[str, str]]:
+    placed = result["pods"]["placements"]
+    events = sum(result["writes"].get("events", {}).values())
     yield "nodes", f"{result['nodes']['ready']:,} of {result['nodes']['count']:,} ready, {placed['nodes_used']:,} with Pods"
     yield "Pods per node", f"{placed['pods_per_node_min']} to {placed['pods_per_node_max']}"
     yield "API writes", f"{result['write_count']:,}, of which {events:,} record Events"
@@ -110,5 +116,5 @@ def _writes(result: Object) -> Iterator[Section]:
     yield Section("Writes by resource", ("resource", "operation", "writes"), rows, collapsed=True)
 
 
-def _place(row: Object) -> str:
+def _qualified_name(row: Object) -> str:
     return f"{row['namespace']}/{row['name']}"

@@ -1,4 +1,4 @@
-"""The state of a cluster in figures: one JSON-shaped dict from the stored objects and the metrics of the run."""
+"""Build the JSON-serialisable dict of ``Cluster.summary()`` from the stored objects and the metrics of the simulation."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from kubesim.types import Object
 
 
 def summarize(objects: Lister, metrics: Metrics, waiting: Sequence[Wait]) -> Object:
-    """Nodes, Pods by phase, placements, Deployments, Services, waits, writes, latencies. O(objects)."""
+    """Return the counts of nodes, Pods, replicas, endpoints and writes, the latencies, and the ``waiting`` objects. O(objects)."""
     nodes = list(objects("nodes"))
     return {
         "nodes": {"count": len(nodes), "ready": sum(condition_is_true(node, "Ready") for node in nodes)},

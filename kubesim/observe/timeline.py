@@ -1,4 +1,4 @@
-"""A log of a run's most recent writes: time, component, operation, object name and revision. It keeps no objects."""
+"""The log behind ``Cluster.timeline``: the time, component, operation, object name and revision of the most recent API writes."""
 
 from typing import NamedTuple
 
@@ -25,8 +25,8 @@ class Entry(NamedTuple):
         return format_micro_time(self.time_ns)
 
     def __str__(self) -> str:
-        place = "/".join(part for part in (self.resource, self.namespace, self.name) if part)
-        return f"{self.time} {self.component or 'unknown'}: {self.operation} {place} (resourceVersion {self.revision})"
+        path = "/".join(part for part in (self.resource, self.namespace, self.name) if part)
+        return f"{self.time} {self.component or 'unknown'}: {self.operation} {path} (resourceVersion {self.revision})"
 
 
 class Timeline(RecentWrites):
@@ -38,7 +38,9 @@ class Timeline(RecentWrites):
     def entries(self, resource: str = "", namespace: str = "", name: str = "") -> list[Entry]:
         """The writes to the objects selected, oldest first; an empty argument selects all."""
         return [
-            Entry(time_ns, revision, user, f"{verb} {subresource}".strip(), found, where, called)
-            for time_ns, revision, user, verb, found, subresource, where, called in self.rows()
-            if (not resource or found == resource) and (not namespace or where == namespace) and (not name or called == name)
+            Entry(time_ns, revision, user, f"{verb} {subresource}".strip(), row_resource, row_namespace, row_name)
+            for time_ns, revision, user, verb, row_resource, subresource, row_namespace, row_name in self.rows()
+            if (not resource or row_resource == resource)
+            and (not namespace or row_namespace == namespace)
+            and (not name or row_name == name)
         ]

@@ -1,4 +1,4 @@
-"""Reports: an answer, figures, charts and tables, as one self-contained HTML file or as Markdown."""
+"""Reports of simulation results: a headline, key figures, charts and tables, as self-contained HTML, Markdown or terminal text."""
 
 from kubesim.report.cells import Cell
 from kubesim.report.charts import Chart

@@ -1,4 +1,4 @@
-"""Table cells, for every output format."""
+"""The text and alignment of a report's table cells, shared by the HTML, Markdown and terminal formats."""
 
 import re
 from collections.abc import Sequence
@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 from kubesim.report.units import number
 
+# Matches a number with an optional unit, the dash of a missing value, or an empty cell.
 _FIGURE = re.compile(r"[-+−]?[\d,.]+( ?[%a-zA-Z]{1,3})?|–|")
 
 
@@ -25,7 +26,11 @@ def cell_text(value: Any) -> str:
 
 
 def alignments(rows: Sequence[Sequence[Any]]) -> list[str]:
-    """Return the layout of each column: "noted" (figures with notes), "figure" (right-aligned), "names" (not wrapped) or "words"."""
+    """Return the layout of each column.
+
+    The layouts are "figure" (numbers, right-aligned), "noted" (numbers with notes), "names" (short text, not wrapped) and "words"
+    (wrapped).
+    """
     return [_alignment(column) for column in zip(*rows)]
 
 

@@ -1,4 +1,4 @@
-"""Charts as plotly.js figures. Their size does not grow with the length of a run."""
+"""The line and bar charts of reports, as plotly.js figures. ``thin`` downsamples a series, so that long runs do not give large charts."""
 
 from collections.abc import Mapping, Sequence
 from html import escape
@@ -9,11 +9,11 @@ import numpy as np
 
 from kubesim.report.units import number, time_unit
 
-BUCKETS = 400
-BLIP_SECONDS = 0.01  # a long run does not show the milliseconds between one Pod's end and the next one's binding
+BUCKETS = 400  # time buckets per series
+VISIBLE_SECONDS_MIN = 0.01  # long runs hide values that last less than this, such as the gap between a Pod and its replacement
 SPANS_MAX = 100
 SPAN_LABELS_MAX = 8
-STEPS = {"shape": "hv", "width": 1.6}
+STEP_LINE_STYLE = {"shape": "hv", "width": 1.6}
 Line = Sequence[Sequence[float]]  # times in seconds, and the value from each time on
 Span = tuple[str, float, float]  # label, start and end in seconds
 
@@ -35,10 +35,10 @@ def label(text: str) -> str:
 def thin(times: Any, values: Any) -> Line:
     """Reduce a step function to the lowest, highest and last point of each time bucket, so that no peak is lost."""
     times, values = np.asarray(times, float), np.asarray(values, float)
-    lasts = np.diff(times, append=np.inf) >= min(BLIP_SECONDS, times[-1] / 100_000)
+    is_visible = np.diff(times, append=np.inf) >= min(VISIBLE_SECONDS_MIN, times[-1] / 100_000)
     grid = np.linspace(times[0], times[-1], BUCKETS + 1)
-    lasts[np.searchsorted(times, grid[1:], side="right") - 1] = True  # keep a point even if all are too brief
-    times, values = times[lasts], values[lasts]
+    is_visible[np.searchsorted(times, grid[1:], side="right") - 1] = True  # keep each bucket's last point, however brief
+    times, values = times[is_visible], values[is_visible]
     keep = {0, len(times) - 1}
     edges = np.unique(np.searchsorted(times, grid)).tolist()
     for start, stop in pairwise(edges):
@@ -48,24 +48,25 @@ def thin(times: Any, values: Any) -> Line:
 
 
 def time_chart(title: str, lines: Mapping[str, Line], suffix: str = "", spans: Sequence[Span] = ()) -> Chart:
-    """Step lines over virtual time, with ``spans`` shaded."""
+    """Return a chart of step lines over virtual time, with ``spans`` shaded. ``suffix`` is the unit on the y axis."""
     end = max((times[-1] for times, _ in lines.values()), default=0)
     begin = min((times[0] for times, _ in lines.values()), default=0)
-    unit, length = time_unit(end)
+    unit, unit_seconds = time_unit(end)
     data = [
-        {"name": label(name), "x": [round(time / length, 5) for time in times], "y": values, "mode": "lines", "line": STEPS}
+        {"name": label(name), "x": [round(time / unit_seconds, 5) for time in times], "y": values, "mode": "lines", "line": STEP_LINE_STYLE}
         for name, (times, values) in lines.items()
     ]
+    x_range = [(1.01 * begin - 0.01 * end) / unit_seconds, end / unit_seconds or 1]  # with a margin of 1 % on the left
     layout = {
-        "xaxis": {"ticksuffix": f" {unit}", "hoverformat": ",.4~r", "range": [(1.01 * begin - 0.01 * end) / length, end / length or 1]},
+        "xaxis": {"ticksuffix": f" {unit}", "hoverformat": ",.4~r", "range": x_range},
         "yaxis": {"ticksuffix": suffix, "rangemode": "tozero"},
         "hovermode": "x unified",
-        **_marks([(name, start / length, stop / length) for name, start, stop in spans[:SPANS_MAX]], end / length),
+        **_span_layout([(name, start / unit_seconds, stop / unit_seconds) for name, start, stop in spans[:SPANS_MAX]], end / unit_seconds),
     }
     return Chart(title, data, layout)
 
 
-def _marks(spans: Sequence[Span], end: float) -> dict[str, Any]:
+def _span_layout(spans: Sequence[Span], end: float) -> dict[str, Any]:
     band = {"type": "rect", "yref": "paper", "y0": 0, "y1": 1, "layer": "below", "fillcolor": "rgba(200,50,60,.06)"}
     edge = {"width": 1, "color": "rgba(200,50,60,.3)"}
     note = {"yref": "paper", "showarrow": False, "bgcolor": "rgba(255,255,255,.8)", "font": {"size": 11, "color": "#b3261e"}}

@@ -10,7 +10,7 @@ from kubesim.output import write_file
 from kubesim.report.charts import Chart
 
 FORMATS = ("html", "md")
-WIDTH = 100  # of text
+WIDTH = 100  # the line width of plain-text output
 
 
 @dataclass(frozen=True)
@@ -27,15 +27,15 @@ class Section:
 
 @dataclass(frozen=True)
 class Report:
-    """A report. Every string is plain text and is escaped on output. ``print(report)`` shows it as a command does.
+    """A report. Every string is plain text and is escaped on output. ``print(report)`` shows it as the CLI does.
 
     Attributes:
         title: What was run.
         answer: The result in a sentence or two; it comes first.
         verdict: "good", "bad" or "", for the colour beside the answer.
         figures: The headline figures, as (label, value).
-        sections: The evidence.
-        warnings: What limits the answer.
+        sections: The supporting tables and charts.
+        warnings: Caveats about the result.
     """
 
     title: str

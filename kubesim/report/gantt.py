@@ -12,7 +12,7 @@ LABELS_MAX = 16
 
 
 class Box(NamedTuple):
-    """Times are seconds. Node ``n`` spans the heights from ``n`` to ``n + 1``."""
+    """The time and capacity that a job uses on a node. Times are in seconds. Node ``n`` spans the y range from ``n`` to ``n + 1``."""
 
     job: str
     start: float
@@ -22,7 +22,7 @@ class Box(NamedTuple):
 
 
 def gantt_chart(title: str, node_names: Sequence[str], boxes: Sequence[Box]) -> Chart:
-    """Draw one or more boxes. Those of one job have the same colour."""
+    """Return the chart of ``boxes``, which must not be empty. The boxes of one job have the same colour."""
     unit, length = time_unit(max(box.end for box in boxes))
     numbers = {job: number for number, job in enumerate(dict.fromkeys(box.job for box in boxes))}
     marker = {"color": [COLOURS[numbers[box.job] % len(COLOURS)] for box in boxes], "line": {"width": 0.4, "color": "#fff"}}

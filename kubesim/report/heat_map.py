@@ -1,4 +1,4 @@
-"""A heat map with one tile per node, in blocks: a column per zone and a row per pool."""
+"""A heat map for reports, with one tile per node. The tiles are grouped in blocks, with a column per zone and a row per node pool."""
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
@@ -18,9 +18,12 @@ Blocks = dict[tuple[str, str], list[int]]  # (zone, pool) -> node indices
 def heat_map(
     title: str, names: Sequence[str], zones: Sequence[str], pools: Sequence[str], views: Mapping[str, Sequence[float | None]]
 ) -> Chart:
-    """Draw the nodes. Each of ``views`` has a fraction per node; a menu chooses among them, and the first orders the tiles."""
+    """Return the heat map. ``names``, ``zones`` and ``pools`` have one entry per node.
+
+    ``views`` maps a title to one fraction per node. Buttons switch between the views, and the first view determines the tiles' order.
+    """
     first = next(iter(views.values()))
-    keys = list(zip(_largest(zones, ZONES_MAX), _largest(pools, POOLS_MAX)))
+    keys = list(zip(_merge_small_groups(zones, ZONES_MAX), _merge_small_groups(pools, POOLS_MAX)))
     blocks: Blocks = defaultdict(list)
     for node in sorted(range(len(names)), key=lambda node: -(first[node] or 0)):
         blocks[keys[node]].append(node)
@@ -44,7 +47,8 @@ def _percent(fraction: float | None) -> float | None:
     return None if fraction is None else round(100 * fraction, 1)
 
 
-def _largest(groups: Sequence[str], count_max: int) -> list[str]:
+def _merge_small_groups(groups: Sequence[str], count_max: int) -> list[str]:
+    """Replace every group name except the ``count_max`` most common ones with "others"."""
     kept = dict(Counter(groups).most_common(count_max))
     return [group if group in kept else "others" for group in groups]
 
@@ -53,16 +57,16 @@ def _arrange(blocks: Blocks) -> tuple[list[list[int | None]], dict[str, Any]]:
     """Return the node of each tile (None between blocks), and the axes that name the blocks."""
     zones, pools = (sorted(set(part)) for part in zip(*blocks))
     largest = [max(len(blocks.get((zone, pool), ())) for zone in zones) for pool in pools]
-    across = max(20, sqrt(4 * sum(largest) * len(zones)))  # about four times as wide as high
-    width = min(ceil(across / len(zones)), max(largest))
+    columns = max(20, sqrt(4 * sum(largest) * len(zones)))  # about four times as wide as high
+    width = min(ceil(columns / len(zones)), max(largest))
     tile_px = min(WIDTH_PX / (len(zones) * (width + 1)), 44)
     heights = [ceil(count / width) for count in largest]
     tops = [0, *accumulate(max(height + 1, ceil(LABEL_PX / tile_px)) for height in heights)]
     grid: list[list[int | None]] = [[None] * (len(zones) * (width + 1) - 1) for _ in range(tops[-1] - 1)]
     for (zone, pool), nodes in blocks.items():
         top, left = tops[pools.index(pool)], zones.index(zone) * (width + 1)
-        for place, node in enumerate(nodes):
-            grid[top + place // width][left + place % width] = node
+        for position, node in enumerate(nodes):
+            grid[top + position // width][left + position % width] = node
     layout = {
         "xaxis": {**_axis(zones, [index * (width + 1) + (width - 1) / 2 for index in range(len(zones))]), "side": "top"},
         "yaxis": {**_axis(pools, [top + (height - 1) / 2 for top, height in zip(tops, heights)]), "autorange": "reversed"},

@@ -39,7 +39,7 @@ def _environment() -> jinja2.Environment:
 
 @cache
 def _chart_library() -> str:
-    """plotly.js from the plotly package, gzipped and in base64: 2 MB in place of 5."""
+    """Return plotly.js from the plotly package, gzipped and base64-encoded, which shrinks it from 5 MB to 2 MB."""
     script = (files("plotly") / "package_data" / "plotly.min.js").read_bytes()
     return base64.b64encode(gzip.compress(script, compresslevel=4, mtime=0)).decode()
 

@@ -20,7 +20,7 @@ def number(value: float | None) -> str:
 
 
 def duration(seconds: float | None, like: float | None = None) -> str:
-    """Return a duration such as "12 ms" or "3.5 h". The durations of a column or a cell take the unit of one value, ``like``."""
+    """Format a duration, such as "12 ms" or "3.5 h". With ``like``, use the unit that suits that value, so that a column has one unit."""
     if seconds is None:
         return MISSING
     name, length = time_unit(seconds if like is None else like)
@@ -33,7 +33,7 @@ def percent(fraction: float | None) -> str:
 
 
 def nines(fraction: float | None) -> str:
-    """Return an availability as a percentage, with two digits of what is missing: "99.9986 %" must not become "100 %"."""
+    """Format an availability as a percentage, with enough decimals for two digits of the downtime: "99.9986 %" rather than "100 %"."""
     if fraction is None or not 0.9 < fraction < 1:
         return percent(fraction)
     return f"{100 * fraction:.{-1 - floor(log10(1 - fraction))}f} %"
@@ -45,6 +45,6 @@ def counted(count: int, noun: str) -> str:
 
 
 def printable(text: object) -> str:
-    """Return one line that cannot act on a terminal: control characters and bidirectional overrides are written as escapes."""
+    """Return ``text`` as one line that is safe to print in a terminal. Control characters and bidirectional overrides are escaped."""
     line = str(text)
     return line if line.isprintable() else "".join(char if char.isprintable() else ascii(char)[1:-1] for char in line)

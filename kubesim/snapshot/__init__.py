@@ -1,4 +1,4 @@
-"""Dumps of real clusters and saved clusters: read them, fill in what they lack, and restore them into a store."""
+"""Read ``kubectl`` dumps of real clusters and files from ``Cluster.save``, fill in missing objects, and load them into a simulation."""
 
 from kubesim.snapshot.model import Snapshot, SnapshotError
 from kubesim.snapshot.read import read_snapshot

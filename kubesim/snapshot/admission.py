@@ -1,4 +1,8 @@
-"""An admission plugin that replaces the webhooks and plugins of a dumped cluster. It repeats the mutations seen in the dumped Pods."""
+"""An admission plugin for a simulated cluster that starts from a dump of a real one.
+
+The real cluster's mutating webhooks cannot be called. Instead, this plugin infers their mutations from the differences between the dumped
+Pods and their templates, and applies the same mutations to new Pods.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
@@ -13,9 +17,9 @@ from kubesim.snapshot.admitted import NO_TEMPLATE, Changes, Owner, owners_of, sh
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 
-LIKE = "kubesim.dev/admit-like"  # on a new Pod: Kind/name of the dumped workload that it belongs to
+LIKE = "kubesim.dev/admit-like"  # annotation on a new Pod: the Kind/name of the dumped workload whose mutations it gets
 NODE_SELECTORS = ("scheduler.alpha.kubernetes.io/node-selector", "openshift.io/node-selector")
-PARENTS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}
+INTERMEDIATE_OWNERS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}
 
 
 def admission_profile(snapshot: Snapshot | None) -> Sequence[str | Plugin]:
@@ -38,51 +42,60 @@ class LearnedAdmission:
         self._workloads: defaultdict[str, dict[str, Owner]] = defaultdict(dict)  # by namespace
         for owner in sorted(self._owners.values(), key=lambda owner: owner.newest["metadata"]["creationTimestamp"]):
             self._workloads[namespace_of(owner.object)][workload_name(owner.object)] = owner
-        self._replaced = snapshot.replaced_owners
-        self._namespaces: dict[str, Changes | None] = {}
+        self._replaced_owners = snapshot.replaced_owners
+        self._mutations_by_namespace: dict[str, Changes | None] = {}
 
     def mutate(self, attributes: Attributes, policy: Policy) -> Object:
         """Return the Pod as the dumped cluster would have admitted it."""
         pod: Object = attributes.obj
         reference = controller_of(pod) or {}
-        if MIRROR in annotations_of(pod) or reference.get("uid") in self._replaced:
+        if MIRROR in annotations_of(pod) or reference.get("uid") in self._replaced_owners:
             return pod
-        if owner := self._owners.get(reference.get("uid", "")) or self._by_name(pod, attributes.namespace, policy):
+        owner = self._owners.get(reference.get("uid", "")) or self._find_owner_by_name(pod, attributes.namespace, policy)
+        if owner:
             return owner.changes(_replaced_pod(owner, pod, policy)).applied(pod)
-        if attributes.namespace not in self._namespaces:
-            self._namespaces[attributes.namespace] = self._of_namespace(attributes.namespace, policy)
-        changes = self._namespaces[attributes.namespace]
+        if attributes.namespace not in self._mutations_by_namespace:
+            self._mutations_by_namespace[attributes.namespace] = self._namespace_mutations(attributes.namespace, policy)
+        changes = self._mutations_by_namespace[attributes.namespace]
         return changes.applied(pod) if changes else pod
 
-    def _by_name(self, pod: Object, namespace: str, policy: Policy) -> Owner | None:
+    def _find_owner_by_name(self, pod: Object, namespace: str, policy: Policy) -> Owner | None:
         """Find the dumped workload by name, so that a new ReplicaSet or Job gets the mutations of its Deployment or CronJob."""
         reference = controller_of(pod) or {"kind": "", "name": ""}
-        parent = policy.peek(PARENTS[reference["kind"]], namespace, reference["name"]) if reference["kind"] in PARENTS else None
+        resource = INTERMEDIATE_OWNERS.get(reference["kind"])
+        parent = policy.peek(resource, namespace, reference["name"]) if resource else None
         name = workload_name(parent) if parent else f"{reference['kind']}/{reference['name']}"
         return self._workloads[namespace].get(annotations_of(pod).get(LIKE, name))
 
-    def _of_namespace(self, name: str, policy: Policy) -> Changes | None:
+    def _namespace_mutations(self, name: str, policy: Policy) -> Changes | None:
+        """Return the mutations for a new workload: those common to the namespace's workloads, and its node selector annotation."""
         owners = list(self._workloads[name].values())
         changes = [owner.changes(owner.newest) for owner in owners if owner.object["kind"] != "DaemonSet"]
         spec = _common_additions(changes) if len(changes) > 1 else {}
         annotations = annotations_of(policy.peek("namespaces", "", name) or NO_TEMPLATE)
         terms = (term.partition("=") for key in NODE_SELECTORS for term in annotations.get(key, "").split(",") if "=" in term)
         selector = {key.strip(): value.strip() for key, _, value in terms}
-        if selector and (not owners or selector.items() <= owners[-1].newest["spec"].get("nodeSelector", {}).items()):  # it is enforced
+        # The annotation works only with an optional admission plugin, so ignore it if the newest Pod lacks the selector.
+        if selector and (not owners or selector.items() <= owners[-1].newest["spec"].get("nodeSelector", {}).items()):
             spec["nodeSelector"] = spec.get("nodeSelector", {}) | selector
         return Changes(NO_TEMPLATE, {"metadata": {}, "spec": spec}) if spec else None
 
     def tolerates_extended_resources(self) -> bool:
         """Whether admission added a toleration for a resource that a Pod requests, as ExtendedResourceToleration does."""
         for owner in self._owners.values():
-            spec, own = owner.newest["spec"], owner.object["spec"]["template"]["spec"].get("tolerations", ())
-            if any(each.get("key") in pod_requests(spec) and each not in own for each in spec.get("tolerations", ())):
+            spec = owner.newest["spec"]
+            template_tolerations = owner.object["spec"]["template"]["spec"].get("tolerations", ())
+            if any(each.get("key") in pod_requests(spec) and each not in template_tolerations for each in spec.get("tolerations", ())):
                 return True
         return False
 
 
 def _replaced_pod(owner: Owner, new: Object, policy: Policy) -> Object:
-    """Return the dumped Pod that ``new`` replaces: by name in a StatefulSet, else one from a label group that now lacks Pods."""
+    """Return the dumped Pod that ``new`` replaces.
+
+    In a StatefulSet this is the Pod of the same name. Otherwise it is a Pod whose set of labels is now rarer than in the dump. The fallback
+    is the newest Pod with the most common labels.
+    """
     if owner.object["kind"] == "StatefulSet":
         return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), owner.by_labels[0][-1])
     if len(owner.by_labels) > 1 and controller_of(new) == controller_of(owner.newest):
@@ -111,6 +124,7 @@ def _common_additions(changes: Sequence[Changes]) -> Object:
 
 
 def _additions(changes: Changes) -> dict[tuple[str, ...], object]:
+    """Return what admission added to a Pod spec, keyed by (field, identifying values...) so that workloads can be compared."""
     before, after = changes.template["spec"], changes.pod["spec"]
     found: dict[tuple[str, ...], object] = {}
     for field in ("containers", "initContainers") if before else ():

@@ -1,4 +1,8 @@
-"""Learn what admission and other controllers changed between the templates of a dump and their Pods."""
+"""Infer how the Pods in a dump of a real cluster were mutated after their controller created them from a template.
+
+The differences come from admission webhooks, such as sidecar injectors, and from other controllers. ``admission.py`` repeats them on new
+Pods in the simulation.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,14 +21,14 @@ from kubesim.snapshot.replacer import ASSIGNED, unmerged
 from kubesim.types import Object
 
 # Labels and annotations that a Pod's controller or its binding sets for that Pod alone.
-OWN_KEYS = frozenset((
+PER_POD_KEYS = frozenset((
     POD_LABEL, TEMPLATE_GENERATION_LABEL, "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index",
     "topology.kubernetes.io/zone", "topology.kubernetes.io/region", "batch.kubernetes.io/job-completion-index",
     "batch.kubernetes.io/job-index-failure-count", "batch.kubernetes.io/job-index-ignored-failure-count",
 ))  # fmt: skip
-OWN_FIELDS = ("hostname", "subdomain", *ASSIGNED)
-TOKEN_VOLUME = "kube-api-access-"
-REQUIRED_NODES = ("affinity", "nodeAffinity", REQUIRED)
+PER_POD_FIELDS = ("hostname", "subdomain", *ASSIGNED)
+TOKEN_VOLUME_PREFIX = "kube-api-access-"
+REQUIRED_AFFINITY_PATH = ("affinity", "nodeAffinity", REQUIRED)
 NO_TEMPLATE: Object = {"metadata": {}, "spec": {}}
 
 
@@ -33,22 +37,27 @@ class Changes:
 
     def __init__(self, template: Object, pod: Object) -> None:
         self.template, self.pod = template, pod
-        self._last: tuple[Object | None, Object] = None, {}
+        self._last_input_spec: Object | None = None
+        self._last_merged_spec: Object = {}
 
     def applied(self, new: Object) -> Object:
-        """A new Pod with these changes."""
-        if self._last[0] is not new["spec"]:  # the Pods of one template share their spec
-            self._last = new["spec"], default_pod_spec(merged(self.template["spec"], self.pod["spec"], new["spec"]))
+        """Return a copy of the Pod ``new`` with the same changes applied."""
+        if self._last_input_spec is not new["spec"]:  # the Pods of one template share their spec object, so the merge is cached
+            self._last_merged_spec = default_pod_spec(merged(self.template["spec"], self.pod["spec"], new["spec"]))
+            self._last_input_spec = new["spec"]
         metadata = dict(new["metadata"])
         for field in ("labels", "annotations"):
             before, after = (each["metadata"].get(field, {}) for each in (self.template, self.pod))
             if before != after:
                 metadata[field] = merged(before, after, metadata.get(field, {}))
-        return {**new, "metadata": metadata, "spec": self._last[1]}
+        return {**new, "metadata": metadata, "spec": self._last_merged_spec}
 
 
 class Owner:
-    """A workload of the dump with its Pods, oldest first. The newest Pod shows best what admission does today."""
+    """A workload of the dump with its active Pods, oldest first.
+
+    ``newest`` is the newest Pod of the current template, which best reflects the cluster's current admission configuration.
+    """
 
     def __init__(self, obj: Object, pods: Sequence[Object], revisions: Mapping[str, Object]) -> None:
         self.object, self.pods, self._revisions = obj, pods, revisions
@@ -77,12 +86,15 @@ class Owner:
         In a StatefulSet they come from the replaced Pod. Otherwise only the labels do, and the rest comes from the newest Pod.
         """
         sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
-        key = uid_of(sample), uid_of(replaced) if shared_labels(replaced) != shared_labels(sample) else ""
+        has_other_labels = shared_labels(replaced) != shared_labels(sample)
+        key = uid_of(sample), uid_of(replaced) if has_other_labels else ""
         if key not in self._changes:
             template = self._template_of(sample)
-            labelled = replaced if key[1] and self._is_current(replaced) else sample
+            labelled = replaced if has_other_labels and self._is_current(replaced) else sample
             metadata = {"labels": labels_of(labelled), "annotations": annotations_of(sample)}
-            metadata = {field: template["metadata"].get(field, {}) | _like(values, {}, OWN_KEYS) for field, values in metadata.items()}
+            metadata = {
+                field: template["metadata"].get(field, {}) | _reset_keys(values, {}, PER_POD_KEYS) for field, values in metadata.items()
+            }
             self._changes[key] = Changes(template, {"metadata": metadata, "spec": self._spec_of(sample, template["spec"])})
         return self._changes[key]
 
@@ -102,14 +114,16 @@ class Owner:
 
     def _spec_of(self, pod: Object, template: Object) -> Object:
         """Return a Pod's spec without the per-Pod fields that its controller, the apiserver and the scheduler set."""
-        spec = _like(pod["spec"], template, OWN_FIELDS)
+        spec = _reset_keys(pod["spec"], template, PER_POD_FIELDS)
         spec.pop("readinessGates", None)  # no controller would set them
         for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
-            spec[name] = template[name] if unmerged(spec[name]) == unmerged(template.get(name)) else unmerged(spec[name])
+            declared = unmerged(spec[name])
+            spec[name] = template[name] if declared == unmerged(template.get(name)) else declared
         if self.object["kind"] == "DaemonSet":
-            spec = _with_required_nodes(spec, template)
-        own = {name_of(claim) for claim in self.object["spec"].get("volumeClaimTemplates", ())}
-        volumes = [each for each in spec.pop("volumes", ()) if each["name"] not in own and not each["name"].startswith(TOKEN_VOLUME)]
+            spec = _with_template_node_affinity(spec, template)
+        claim_names = {name_of(claim) for claim in self.object["spec"].get("volumeClaimTemplates", ())}
+        volumes = [each for each in spec.pop("volumes", ()) if each["name"] not in claim_names]
+        volumes = [each for each in volumes if not each["name"].startswith(TOKEN_VOLUME_PREFIX)]
         for field in spec.keys() & {"containers", "initContainers"}:
             spec[field] = list(map(_without_token, spec[field]))
         return {**spec, "volumes": volumes} if volumes else spec
@@ -119,11 +133,11 @@ def owners_of(snapshot: Snapshot) -> dict[str, Owner]:
     """The workloads that have active Pods, by uid."""
     pods, revisions = pods_by_owner(snapshot), snapshot.objects.get(REVISIONS, {})
     found = ((obj, active(pods.get(uid_of(obj), []))) for obj in snapshot.all(*POD_OWNERS))
-    return {uid_of(obj): Owner(obj, own, revisions) for obj, own in found if own}
+    return {uid_of(obj): Owner(obj, active_pods, revisions) for obj, active_pods in found if active_pods}
 
 
 def workload_name(obj: Object) -> str:
-    """``Kind/name`` of the owner of Pods, or of its Deployment or CronJob."""
+    """Return ``Kind/name`` of an object that owns Pods, or of its Deployment or CronJob if it has one."""
     parent = controller_of(obj) or {}
     if parent.get("kind") in ("Deployment", "CronJob"):
         return f"{parent['kind']}/{parent['name']}"
@@ -131,24 +145,25 @@ def workload_name(obj: Object) -> str:
 
 
 def shared_labels(pod: Object) -> frozenset[tuple[str, str]]:
-    """Return a Pod's labels without the per-Pod ones in ``OWN_KEYS``."""
-    return frozenset(pair for pair in labels_of(pod).items() if pair[0] not in OWN_KEYS)
+    """Return a Pod's labels without the per-Pod ones in ``PER_POD_KEYS``."""
+    return frozenset(pair for pair in labels_of(pod).items() if pair[0] not in PER_POD_KEYS)
 
 
-def _like(values: Mapping[str, object], template: Object, keys: Iterable[str]) -> Object:
+def _reset_keys(values: Mapping[str, object], template: Object, keys: Iterable[str]) -> Object:
     """Return ``values`` with ``keys`` reset to the template's values, or removed where the template lacks them."""
     return {key: value for key, value in values.items() if key not in keys} | {key: template[key] for key in template if key in keys}
 
 
-def _with_required_nodes(spec: Object, template: Object) -> Object:
-    if required := value_at(template, ".".join(REQUIRED_NODES)):
-        return with_field(spec, REQUIRED_NODES, required)
-    for depth in (3, 2, 1):
-        if depth == 3 or not value_at(spec, ".".join(REQUIRED_NODES[:depth])):
-            spec = without_field(spec, REQUIRED_NODES[:depth])
+def _with_template_node_affinity(spec: Object, template: Object) -> Object:
+    """Reset the required node affinity to the template's. The DaemonSet controller overwrites it to pin each Pod to a node."""
+    if required := value_at(template, ".".join(REQUIRED_AFFINITY_PATH)):
+        return with_field(spec, REQUIRED_AFFINITY_PATH, required)
+    for depth in (3, 2, 1):  # remove the field, then each parent that has become empty
+        if depth == 3 or not value_at(spec, ".".join(REQUIRED_AFFINITY_PATH[:depth])):
+            spec = without_field(spec, REQUIRED_AFFINITY_PATH[:depth])
     return spec
 
 
 def _without_token(container: Object) -> Object:
-    mounts = [each for each in container.get("volumeMounts", ()) if not each["name"].startswith(TOKEN_VOLUME)]
+    mounts = [each for each in container.get("volumeMounts", ()) if not each["name"].startswith(TOKEN_VOLUME_PREFIX)]
     return {**container, "volumeMounts": mounts} if mounts else without_field(container, ("volumeMounts",))

@@ -44,7 +44,7 @@ ONLY_IN = frozenset(
         ("EnvFromSource", "prefix"),
     )
 )
-# The target of a request may contain a token.
+# Exceptions to FIELDS, as (type, field): the path or service of a request may contain a token.
 NOT_IN = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path"), ("GRPCAction", "service")))
 ANNOTATION_PREFIXES = tuple(
     """
@@ -59,6 +59,6 @@ ANNOTATION_PREFIXES = tuple(
     api-approved.kubernetes.io
     """.split()  # noqa: SIM905
 )
-# Of a custom resource only these are kept, beside its metadata, conditions and Pod templates.
+# The only fields of a custom resource that are kept, besides its metadata, conditions and Pod templates.
 CUSTOM_FIELDS = frozenset(("replicas", "minReplicas", "maxReplicas", "readyReplicas", "parallelism", "suspend", "paused", "matchLabels"))
-WHOLE_GROUPS = frozenset(("karpenter.sh", "kubesim.dev"))  # API groups whose custom resources a simulation reads
+WHOLE_GROUPS = frozenset(("karpenter.sh", "kubesim.dev"))  # API groups whose objects are kept whole, because a simulation reads them

@@ -1,4 +1,4 @@
-"""The files of a dump, as bytes: plain or compressed files, folders, and tar or zip archives. Nothing is unpacked to disk."""
+"""Read a cluster dump's files into memory, from plain or compressed files, folders, and tar or zip archives."""
 
 import io
 import sys
@@ -17,7 +17,7 @@ from kubesim.snapshot.model import SnapshotError
 BYTES_MAX = 2 << 30
 SUFFIXES = (".json", ".yaml", ".yml")
 ZIP_MAGIC = b"PK\x03\x04"
-TAR_MAGIC, TAR_MAGIC_AT = b"ustar", 257
+TAR_MAGIC, TAR_MAGIC_OFFSET = b"ustar", 257
 
 
 class DumpFiles:
@@ -25,22 +25,25 @@ class DumpFiles:
 
     def __init__(self, bytes_max: int, progress: Callable[[str], object]) -> None:
         self._bytes_max = bytes_max
-        self._bytes = 0
+        self._bytes_read = 0
         self._progress = progress
 
     def read(self, path: str | Path) -> Iterator[tuple[str, bytes]]:
-        """Yield the name and content of each file at ``path``; only a single file has the name of the path. Raises SnapshotError."""
-        place, source = Path(path).expanduser(), source_name(path)
+        """Yield the name and content of each file at ``path``. Raises SnapshotError.
+
+        A plain file is named after ``path``. Files in a folder or archive have longer names, so the caller can tell them apart.
+        """
+        location, source = Path(path).expanduser(), source_name(path)
         try:
-            if path != STDIN and place.is_dir():
-                for child in sorted(place.rglob("*")):
-                    if _holds_objects(child.relative_to(place)) and child.is_file():
+            if path != STDIN and location.is_dir():
+                for child in sorted(location.rglob("*")):
+                    if _may_contain_objects(child.relative_to(location)) and child.is_file():
                         yield from self.read(child)
                 return
-            with nullcontext(sys.stdin.buffer) if path == STDIN else place.open("rb") as file:
-                content = self._content(file, source)
-            if content.startswith(TAR_MAGIC, TAR_MAGIC_AT):
-                yield from self._members(content, source)
+            with nullcontext(sys.stdin.buffer) if path == STDIN else location.open("rb") as file:
+                content = self._read_limited(file, source)
+            if content.startswith(TAR_MAGIC, TAR_MAGIC_OFFSET):
+                yield from self._tar_members(content, source)
             elif content.startswith(ZIP_MAGIC):
                 yield from self._zip_members(content, source)
             else:
@@ -50,35 +53,35 @@ class DumpFiles:
         except OSError as error:
             raise SnapshotError(f"{source}: cannot be read: {error.strerror or error}") from None
 
-    def _content(self, file: Any, source: str) -> bytes:
+    def _read_limited(self, file: Any, source: str) -> bytes:
         content = io.BytesIO()
         for chunk in _chunks(file, source):
-            self._bytes += content.write(chunk)
-            if self._bytes > self._bytes_max:
+            self._bytes_read += content.write(chunk)
+            if self._bytes_read > self._bytes_max:
                 raise SnapshotError(f"{source}: the dump is too large; expected at most {self._bytes_max / 2**20:,g} MiB, uncompressed")
-            self._progress(f"reading {source}: {self._bytes >> 20:,} MiB")
+            self._progress(f"reading {source}: {self._bytes_read >> 20:,} MiB")
         return content.getvalue()
 
-    def _members(self, content: bytes, source: str) -> Iterator[tuple[str, bytes]]:
+    def _tar_members(self, content: bytes, source: str) -> Iterator[tuple[str, bytes]]:
         if not content.endswith(bytes(2 * tarfile.BLOCKSIZE)):  # tarfile misses a truncation between members
             raise EOFError("no end-of-archive marker")
-        self._bytes -= len(content)  # its members are counted instead
+        self._bytes_read -= len(content)  # its members are counted instead
         with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as archive:
             for member in archive:
-                if member.isfile() and _holds_objects(PurePath(member.name)):
+                if member.isfile() and _may_contain_objects(PurePath(member.name)):
                     name = f"{source}:{member.name}"
-                    yield name, self._content(archive.extractfile(member), name)
+                    yield name, self._read_limited(archive.extractfile(member), name)
 
     def _zip_members(self, content: bytes, source: str) -> Iterator[tuple[str, bytes]]:
-        self._bytes -= len(content)
+        self._bytes_read -= len(content)
         with zipfile.ZipFile(io.BytesIO(content)) as archive:
             for member in archive.infolist():
-                if not member.is_dir() and _holds_objects(PurePath(member.filename)):
+                if not member.is_dir() and _may_contain_objects(PurePath(member.filename)):
                     name = f"{source}:{member.filename}"
-                    # zipfile does not bound what it decompresses at once by other methods
+                    # Flag bit 0 means encrypted. With other compression methods, zipfile does not limit the size of a decompressed chunk.
                     if member.flag_bits & 1 or member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
                         raise SnapshotError(f"{name}: it is encrypted or compressed by a rare method; unpack the archive first")
-                    yield name, self._content(archive.open(member), name)
+                    yield name, self._read_limited(archive.open(member), name)
 
 
 def _chunks(file: Any, source: str) -> Iterator[bytes]:
@@ -88,7 +91,7 @@ def _chunks(file: Any, source: str) -> Iterator[bytes]:
         raise SnapshotError(f"{source}: {error}") from None
 
 
-def _holds_objects(path: PurePath) -> bool:
+def _may_contain_objects(path: PurePath) -> bool:
     """Whether a file may contain objects. Logs do not, nor do hidden files such as the ``._nodes.json`` that macOS adds to archives."""
     is_hidden = any(part.startswith(".") and part != ".." for part in path.parts)
     return not is_hidden and compression.without_suffix(path.name).lower().endswith(SUFFIXES)

@@ -1,4 +1,8 @@
-"""Make a dump runnable: set the clock, fill in missing objects, remove webhooks, and hold objects in their dumped state."""
+"""Prepare a dump of a real cluster for simulation. ``read_snapshot`` calls ``complete`` after it has parsed the files.
+
+This sets the clock, fills in missing objects and removes webhooks. It also marks objects as "held": controllers and kubelets leave a held
+object in its dumped state until a change in the simulation affects it. Each assumption is recorded as a warning.
+"""
 
 from collections.abc import Iterator
 
@@ -15,7 +19,7 @@ from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object
 
 API_SERVICES = "apiservices.apiregistration.k8s.io"
-ADMISSION = (
+EXTERNAL_ADMISSION_RESOURCES = (
     "mutatingwebhookconfigurations", "validatingwebhookconfigurations",
     "mutatingadmissionpolicybindings", "validatingadmissionpolicybindings",
 )  # fmt: skip
@@ -25,12 +29,12 @@ AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
     """Fill in what the dump lacks, and add a warning for each assumption. Raises SnapshotError."""
-    snapshot.now_ns = max(map(parse_time, sorted(set(_times(snapshot)) - {""})), default=snapshot.now_ns)
-    _identify(snapshot)
+    snapshot.now_ns = max(map(parse_time, sorted(set(_timestamps(snapshot)) - {""})), default=snapshot.now_ns)
+    _add_missing_identity(snapshot)
     shortened.fill_in(snapshot)
     masks.unmask(snapshot)
-    _disconnect(snapshot)
-    _check_nodes(snapshot)
+    _remove_external_calls(snapshot)
+    _prepare_nodes(snapshot)
     pods = owners.pods_by_owner(snapshot)
     owners.add_owners(snapshot, pods, replace_pods)
     templates.align(snapshot, pods, hold)
@@ -43,7 +47,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
     if not snapshot.all("pods"):
         snapshot.warnings.append("the dump has no Pods, so its nodes start empty and its workloads are scheduled anew")
     elif hold:
-        _hold(snapshot)
+        _mark_held(snapshot)
 
 
 def _check_devices(snapshot: Snapshot) -> None:
@@ -56,7 +60,7 @@ def _check_devices(snapshot: Snapshot) -> None:
         snapshot.warn(text, found, general=True)
 
 
-def _times(snapshot: Snapshot) -> Iterator[str]:
+def _timestamps(snapshot: Snapshot) -> Iterator[str]:
     """Yield timestamps that precede the dump. The simulation starts at the latest one."""
     for obj in snapshot.all(*snapshot.objects):
         yield obj["metadata"].get("creationTimestamp", "")
@@ -67,9 +71,9 @@ def _times(snapshot: Snapshot) -> Iterator[str]:
     yield from (event.get("lastTimestamp") or "" for event in snapshot.all("events"))
 
 
-def _identify(snapshot: Snapshot) -> None:
+def _add_missing_identity(snapshot: Snapshot) -> None:
     """Add missing uids, creation times and statuses. An object gets the uid that ownerReferences or a claimRef use for it."""
-    cleaned = [
+    incomplete = [
         (resource, obj)
         for resource, objects in snapshot.objects.items()
         for obj in objects.values()
@@ -77,23 +81,24 @@ def _identify(snapshot: Snapshot) -> None:
     ]
     uids = {
         (owner["kind"], obj["metadata"].get("namespace"), owner["name"]): owner["uid"]
-        for obj in (snapshot.all(*snapshot.objects) if cleaned else ())
+        for obj in (snapshot.all(*snapshot.objects) if incomplete else ())
         for owner in obj["metadata"].get("ownerReferences", ())
     }
     for claim in filter(None, (volume["spec"].get("claimRef") for volume in snapshot.all("persistentvolumes"))):
         uids["PersistentVolumeClaim", claim.get("namespace"), claim.get("name")] = claim.get("uid")
-    for resource, obj in cleaned:
+    for resource, obj in incomplete:
         uid = uids.get((obj["kind"], obj["metadata"].get("namespace"), name_of(obj)))
         obj = snapshot.identified(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
         is_new = "status" not in obj and resource in NEED_STATUS
         snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if is_new else obj)
-    names = (f"{obj['kind']} {key_of(obj)}" for _, obj in cleaned)
+    names = (f"{obj['kind']} {key_of(obj)}" for _, obj in incomplete)
     snapshot.warn("objects without a uid, creation time or status get a new one", names, minor=True)
 
 
-def _disconnect(snapshot: Snapshot) -> None:
+def _remove_external_calls(snapshot: Snapshot) -> None:
     """Remove webhooks and APIServices, which call external servers, and policy bindings, which may depend on real users."""
-    hooks = [name for plural in ADMISSION for name in snapshot.objects.pop(f"{plural}.admissionregistration.k8s.io", {})]
+    resources = (f"{plural}.admissionregistration.k8s.io" for plural in EXTERNAL_ADMISSION_RESOURCES)
+    hooks = [name for resource in resources for name in snapshot.objects.pop(resource, {})]
     snapshot.warn("admission webhooks and policy bindings are left out, and only their changes to dumped Pods are repeated", hooks)
     services = snapshot.objects.pop(API_SERVICES, {}).values()
     snapshot.warn("aggregated APIServices are left out", (name_of(each) for each in services if each.get("spec", {}).get("service")))
@@ -103,7 +108,8 @@ def _disconnect(snapshot: Snapshot) -> None:
     snapshot.warn("conversion webhooks are not called", map(name_of, converted))
 
 
-def _check_nodes(snapshot: Snapshot) -> None:
+def _prepare_nodes(snapshot: Snapshot) -> None:
+    """Record which nodes are down, give the others a Lease, and warn about unready or missing nodes. Raises SnapshotError."""
     nodes = snapshot.objects["nodes"]
     for name, node in list(nodes.items()):
         status = node.get("status", {})
@@ -112,8 +118,10 @@ def _check_nodes(snapshot: Snapshot) -> None:
         elif not (status.get("allocatable") or status.get("capacity")):
             raise SnapshotError(f"{snapshot.source}: Node {name} has no status.allocatable; expected a dump with statuses")
         nodes[name] = {**node, "spec": node.get("spec", {})}
-        if name not in snapshot.down_nodes:  # its last heartbeat may be minutes old
-            lease = snapshot.stand_in(LEASES, LEASE_NAMESPACE, name, {"ownerReferences": [_reference(node)]}, spec={"holderIdentity": name})
+        if name not in snapshot.down_nodes:
+            # The dumped heartbeat may be minutes old. The annotation makes the apiserver treat the Lease as renewed every 10 seconds.
+            metadata = {"ownerReferences": [_owner_reference(node)]}
+            lease = snapshot.stand_in(LEASES, LEASE_NAMESPACE, name, metadata, spec={"holderIdentity": name})
             snapshot.put(LEASES, with_annotations(lease, {STANDING: "10s"}))
     unready = [name for name, node in nodes.items() if node["status"].get("conditions") and not is_true(node, "Ready")]
     snapshot.warn("nodes that are not Ready stay so", unready)
@@ -123,12 +131,12 @@ def _check_nodes(snapshot: Snapshot) -> None:
     snapshot.warn("Pods are bound to nodes that the dump lacks", absent, general=True)
 
 
-def _reference(node: Object) -> Object:
+def _owner_reference(node: Object) -> Object:
     return {"apiVersion": "v1", "kind": "Node", "name": name_of(node), "uid": uid_of(node)}
 
 
-def _hold(snapshot: Snapshot) -> None:
-    """Hold CronJobs and objects with a status in their dumped state. A manifest added to the dump has none, so it is reconciled."""
+def _mark_held(snapshot: Snapshot) -> None:
+    """Mark CronJobs and all objects with a status as held. A manifest added to the dump has no status, so it is reconciled normally."""
     snapshot.held = {uid_of(obj) for obj in snapshot.all(*snapshot.objects) if obj.get("status") or obj["kind"] == "CronJob"}
     live = [pod for pod in snapshot.all("pods") if pod["spec"].get("nodeName") and not is_terminal(pod)]
     snapshot.warn("terminating Pods stay and keep their resources", (key_of(pod) for pod in live if is_terminating(pod)))
@@ -138,6 +146,6 @@ def _hold(snapshot: Snapshot) -> None:
     snapshot.warn("pending Pods are scheduled as soon as they fit", map(key_of, pending))
     owned = (key_of(pod) for pod in live if pod["metadata"].get("ownerReferences") and controller_of(pod) is None)
     snapshot.warn("Pods whose owner is not marked as their controller are not replaced, although it may create them again", owned)
-    finite = (key_of(pod) for pod in live if pod["spec"].get("restartPolicy", "Always") != "Always")
-    snapshot.warn("Pods that run to completion keep running", finite)
+    run_to_completion = (key_of(pod) for pod in live if pod["spec"].get("restartPolicy", "Always") != "Always")
+    snapshot.warn("Pods that run to completion keep running", run_to_completion)
     snapshot.warn("CronJobs start no Jobs until they or their Jobs change", map(key_of, snapshot.all("cronjobs.batch")))

@@ -1,4 +1,8 @@
-"""Read support bundles and must-gather folders. They contain other files besides objects, and some of their lists omit the kind."""
+"""Read cluster dumps that are folders or archives, such as Troubleshoot support bundles and OpenShift must-gather output.
+
+These also contain files without Kubernetes objects, which are skipped. Some of their lists omit the kind, which is then inferred from the
+file name.
+"""
 
 import re
 from collections.abc import Iterator
@@ -12,69 +16,73 @@ from kubesim.types import Object
 SHORT_NAMES = {"pvs": "persistentvolumes", "pvcs": "persistentvolumeclaims"}
 _NODES = re.compile(r"(?:^|[/:])nodes?(?:/[^/]+)?\.\w+$")
 _RESOURCE = re.compile(r"cluster-resources/([a-z-]+)(?:/[^/]+)?(?<!-errors)\.json$")
-_GATHERED = re.compile(r"(?:^|[/:])namespaces/[^/]+/(?:core/pods|pods/[^/]+/[^/]+)\.yaml(?:\.gz)?$")
+_MUST_GATHER_PODS = re.compile(r"(?:^|[/:])namespaces/[^/]+/(?:core/pods|pods/[^/]+/[^/]+)\.yaml(?:\.gz)?$")
 
 
 def is_gathered(name: str) -> bool:
-    """Whether a file is where a must-gather keeps Pods."""
-    return _GATHERED.search(name) is not None
+    """Return whether a file name is one under which must-gather stores Pods."""
+    return _MUST_GATHER_PODS.search(name) is not None
 
 
 class BundleReader:
     """Reads the files of folders and archives, and notes those that hold no objects."""
 
     def __init__(self) -> None:
-        self._types: dict[str, Object] = {}
+        self._list_types: dict[str, Object] = {}
         for kind in sorted(KINDS, key=lambda kind: kind.group != ""):
             for name in (kind.resource.partition(".")[0], kind.kind.lower()):
-                self._types.setdefault(name, {"apiVersion": kind.api_version, "kind": f"{kind.kind}List"})
-        self._foreign: list[str] = []
-        self._untyped: list[str] = []
+                self._list_types.setdefault(name, {"apiVersion": kind.api_version, "kind": f"{kind.kind}List"})
+        self._non_object_files: list[str] = []
+        self._untyped_files: list[str] = []
 
     def documents(self, content: bytes, name: str) -> Iterator[Any]:
         """Yield the objects and lists of a file. Raises SnapshotError for a damaged file of objects."""
         try:
             for document in documents(content, name):
-                document = self._typed(document, name)
+                document = self._with_inferred_kind(document, name)
                 first = _first_item(document)
                 if _is_object(first) or (first is None and isinstance(document, dict) and "kind" in document):
                     yield document
                 elif first is not None:
-                    (self._untyped if isinstance(first, dict) and {"metadata", "spec"} <= first.keys() else self._foreign).append(name)
+                    looks_like_object = isinstance(first, dict) and {"metadata", "spec"} <= first.keys()
+                    skipped = self._untyped_files if looks_like_object else self._non_object_files
+                    skipped.append(name)
         except SnapshotError:
             head = content[:HEAD_BYTES].replace(b"\0", b"")
-            if any(word in head for word in (b"apiVersion", b"metadata", b"items")) or self._type_of(name):
+            if any(word in head for word in (b"apiVersion", b"metadata", b"items")) or self._list_type_for_file(name):
                 raise
-            self._foreign.append(name)
+            self._non_object_files.append(name)
 
-    def _type_of(self, name: str) -> Object | None:
+    def _list_type_for_file(self, name: str) -> Object | None:
         found = _RESOURCE.search(name)
         resource = found[1].replace("-", "") if found else ""
-        return self._types.get(SHORT_NAMES.get(resource, resource))
+        return self._list_types.get(SHORT_NAMES.get(resource, resource))
 
-    def _typed(self, document: Any, name: str) -> Any:
-        """A list with the kind that the file's name gives, if neither it nor its items have one."""
-        list_type = self._type_of(name)
+    def _with_inferred_kind(self, document: Any, name: str) -> Any:
+        """If neither a list nor its items have a kind, return the list with the kind that the file name implies."""
+        list_type = self._list_type_for_file(name)
         if list_type is None or not isinstance(document, list | dict):
             return document
-        listed = {"items": document} if isinstance(document, list) else document
-        first = _first_item(listed)
+        as_list = {"items": document} if isinstance(document, list) else document
+        first = _first_item(as_list)
         is_untyped = first is None or (isinstance(first, dict) and "metadata" in first and "kind" not in first)
-        return {**listed, **list_type} if "items" in listed and listed.get("kind", "List") == "List" and is_untyped else document
+        is_generic_list = "items" in as_list and as_list.get("kind", "List") == "List"
+        return {**as_list, **list_type} if is_generic_list and is_untyped else document
 
     def explain_no_nodes(self) -> str:
         """Return a hint for the "no Nodes" error, if files that seem to contain the Nodes were skipped."""
-        names = [name for name in (*self._untyped, *self._foreign) if _NODES.search(name)]
+        names = [name for name in (*self._untyped_files, *self._non_object_files) if _NODES.search(name)]
         return f"; files that do not name the kind of their objects were skipped: {some(names)}" if names else ""
 
     def note(self, snapshot: Snapshot) -> None:
         """Add a warning that names the skipped files."""
-        snapshot.warn("files without Kubernetes objects are skipped", (re.split("[/:]", name)[-1] for name in self._foreign), minor=True)
-        snapshot.warn("files whose objects do not name their kind are skipped", self._untyped, general=True)
+        base_names = (re.split("[/:]", name)[-1] for name in self._non_object_files)
+        snapshot.warn("files without Kubernetes objects are skipped", base_names, minor=True)
+        snapshot.warn("files whose objects do not name their kind are skipped", self._untyped_files, general=True)
 
 
 def _first_item(document: Any) -> Any:
-    """The document itself, or the first item of a list with the list's kind; None for an empty list."""
+    """Return the first item of a list, or None if it is empty. An item inherits a typed list's kind. Return any other document as is."""
     if isinstance(document, list):
         return _first_item(document[0]) if document else None
     if not isinstance(document, dict) or not isinstance(document.get("items", 0), list | None):

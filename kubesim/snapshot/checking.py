@@ -1,4 +1,7 @@
-"""Check the model against the dump: each running Pod's replacement should have the same constraints and be allowed on its node."""
+"""Check that the simulation can reproduce the Pods in a dump of a real cluster, and add a warning where it cannot.
+
+The replacement of each running Pod should have the same scheduling constraints as that Pod, and should be allowed on its node.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -13,57 +16,63 @@ from kubesim.snapshot.owners import active
 from kubesim.snapshot.replacer import unmerged
 from kubesim.types import Object
 
-SCHEDULED_BY = (
+SCHEDULING_FIELDS = (
     "nodeSelector", "affinity", "tolerations", "topologySpreadConstraints", "priorityClassName", "schedulerName", "runtimeClassName",
     "resourceClaims", "schedulingGates",
 )  # fmt: skip
 DEFAULT_TOLERATIONS = tuple(f"node.kubernetes.io/{name}" for name in ("not-ready", "unreachable", "memory-pressure"))
-GAINED, UNLIKE = "replacements get what Pods have beside their template ({})", "Pods differ from their replacements in {}"
+MUTATED_WARNING = "replacements get what Pods have beside their template ({})"
+MISMATCH_WARNING = "Pods differ from their replacements in {}"
 
 
 def check(snapshot: Snapshot) -> None:
-    """Warn about learned admission mutations, and about each Pod that the model does not reproduce."""
+    """Warn about learned admission mutations, and about each Pod that the simulation does not reproduce."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     for owner in owners_of(snapshot).values():
         for assumption, name in _findings(owner):
             found[assumption].append(name)
     for assumption, names in sorted(found.items()):
         snapshot.warn(assumption, names)
-    snapshot.warn("Pods run on a node that their selector, affinity or tolerations would not get them today", _misplaced(snapshot))
+    snapshot.warn("Pods run on a node that their selector, affinity or tolerations would not get them today", _misplaced_pods(snapshot))
 
 
 def _findings(owner: Owner) -> Iterator[tuple[str, str]]:
+    """Yield (warning, name of the affected object) for one workload."""
     if owner.object["kind"] == "DaemonSet":  # their Pods do not move
         return
     template = owner.object["spec"]["template"]
     if "readinessGates" in owner.newest["spec"]:
         yield "replacements have no readiness gates, because no controller would set them", key_of(owner.object)
-    present = owner.changes(owner.newest).template
-    new = {"metadata": {}, "spec": template["spec"] if present is NO_TEMPLATE else present["spec"]}
-    usual = _scheduled_by(owner.changes(owner.newest).applied(new)["spec"])
-    if fields := _differences(_scheduled_by(new["spec"]), usual):
-        yield GAINED.format(fields), key_of(owner.object)
+    current_template = owner.changes(owner.newest).template
+    new = {"metadata": {}, "spec": template["spec"] if current_template is NO_TEMPLATE else current_template["spec"]}
+    default_constraints = _scheduling_constraints(owner.changes(owner.newest).applied(new)["spec"])
+    if fields := _differences(_scheduling_constraints(new["spec"]), default_constraints):
+        yield MUTATED_WARNING.format(fields), key_of(owner.object)
         yield "admission changed the Pods of a namespace, and a new workload there gets only what all got", namespace_of(owner.object)
     for pod in owner.pods:
-        if _is_like(pod, owner.newest) and present is not NO_TEMPLATE:
+        if _has_same_constraints(pod, owner.newest) and current_template is not NO_TEMPLATE:
             continue
-        is_own = owner.object["kind"] == "StatefulSet"
-        replacement = _scheduled_by(owner.changes(pod).applied(new)["spec"]) if is_own else usual
-        if fields := _differences(_scheduled_by(pod["spec"]), replacement):
-            yield UNLIKE.format(fields), key_of(pod)
+        if owner.object["kind"] == "StatefulSet":  # each of its Pods has separate mutations
+            replacement = _scheduling_constraints(owner.changes(pod).applied(new)["spec"])
+        else:
+            replacement = default_constraints
+        if fields := _differences(_scheduling_constraints(pod["spec"]), replacement):
+            yield MISMATCH_WARNING.format(fields), key_of(pod)
 
 
-def _is_like(pod: Object, other: Object) -> bool:
+def _has_same_constraints(pod: Object, other: Object) -> bool:
     """Whether two Pods have the same scheduling constraints and requests. Fast, because equal parts of a dump are shared objects."""
-    spec, like = pod["spec"], other["spec"]
-    if any(spec.get(field) is not like.get(field) and spec.get(field) != like.get(field) for field in SCHEDULED_BY):
+    spec, other_spec = pod["spec"], other["spec"]
+    if any(spec.get(field) is not other_spec.get(field) and spec.get(field) != other_spec.get(field) for field in SCHEDULING_FIELDS):
         return False
-    return spec["containers"] is like["containers"] or (pod_requests(spec), host_ports(spec)) == (pod_requests(like), host_ports(like))
+    if spec["containers"] is other_spec["containers"]:
+        return True
+    return (pod_requests(spec), host_ports(spec)) == (pod_requests(other_spec), host_ports(other_spec))
 
 
-def _scheduled_by(spec: Object) -> Object:
+def _scheduling_constraints(spec: Object) -> Object:
     """Return the fields of a spec that affect scheduling, without the default tolerations that built-in admission adds."""
-    parts = {field: unmerged(spec[field]) for field in SCHEDULED_BY if spec.get(field)}
+    parts = {field: unmerged(spec[field]) for field in SCHEDULING_FIELDS if spec.get(field)}
     parts["tolerations"] = [each for each in spec.get("tolerations", ()) if each.get("key") not in DEFAULT_TOLERATIONS]
     return parts | {"requests": dict(pod_requests({**spec, "overhead": None})), "host ports": host_ports(spec)}
 
@@ -72,11 +81,12 @@ def _differences(left: Object, right: Object) -> str:
     return ", ".join(field for field in sorted({*left, *right}) if left.get(field) != right.get(field))
 
 
-def _misplaced(snapshot: Snapshot) -> Iterator[str]:
+def _misplaced_pods(snapshot: Snapshot) -> Iterator[str]:
     """Yield the Pods whose node violates their selector, affinity or tolerations. Transient node.kubernetes.io taints are ignored."""
     for pod in active(snapshot.all("pods")):
         spec, node = pod["spec"], snapshot.get("nodes", "", pod["spec"].get("nodeName", ""))
-        if node is None or (controller_of(pod) or {"kind": "Node"})["kind"] in ("Node", "DaemonSet"):
+        owner = controller_of(pod)
+        if node is None or owner is None or owner["kind"] in ("Node", "DaemonSet"):  # never rescheduled onto another node
             continue
         taints = (each for each in node["spec"].get("taints", ()) if each["effect"] != "PreferNoSchedule")
         is_tolerated = all(tolerates(spec, each) for each in taints if not each["key"].startswith("node.kubernetes.io/"))

@@ -1,4 +1,4 @@
-"""Collect the documents of a dump into a snapshot: flatten Lists, and map kinds and versions to those of v1.36."""
+"""Collect the parsed documents of a cluster dump into a ``Snapshot``: flatten Lists, and map objects to the kinds of Kubernetes v1.36."""
 
 from collections import defaultdict
 from typing import Any
@@ -16,7 +16,7 @@ from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object
 
 HEADER = "kubesim"  # the key of the header in files that kubesim writes
-IGNORED = frozenset((("", "ComponentStatus"), ("events.k8s.io", "Event")))  # not stored; a second view of the core Events
+IGNORED = frozenset((("", "ComponentStatus"), ("events.k8s.io", "Event")))  # one is never stored, the other duplicates core Events
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 
 
@@ -28,22 +28,25 @@ class Collector:
         self.headers: list[Any] = []
         self.count = 0
         self.kinds: set[str] = set()
-        self.pod_sources: set[str] = set()
+        self.pod_sources: set[str] = set()  # the files that contain Pods
         self._built_in = {(kind.group, kind.kind): kind for kind in kinds_with(KINDS, "GenericWorkload")}
         self._intern = Interner()
         self._conformer = Conformer()
         self._custom: defaultdict[tuple[str, str], list[Object]] = defaultdict(list)
         self._converted: set[str] = set()
         self._skipped: set[str] = set()
-        self._repeated: set[str] = set()
+        self._duplicates: set[str] = set()
 
     def add(self, document: Any, source: str) -> None:
         """Take an object, a List or an array of objects. Raises SnapshotError."""
         if isinstance(document, list):
             document = {"kind": "List", "items": document}
         if not isinstance(document, dict) or not isinstance(document.get("kind"), str):
-            is_cut = isinstance(document, dict) and "items" in document  # kubectl prints the kind after the items
-            what = "the list ends without its kind, so the file may be truncated" if is_cut else "this is not a Kubernetes object or list"
+            is_truncated = isinstance(document, dict) and "items" in document  # kubectl prints the kind after the items
+            if is_truncated:
+                what = "the list ends without its kind, so the file may be truncated"
+            else:
+                what = "this is not a Kubernetes object or list"
             raise SnapshotError(f"{source}: {what}; expected the output of kubectl get -o yaml or -o json")
         if not document["kind"].endswith("List") or "items" not in document:
             self._add_object(document, source)
@@ -60,17 +63,17 @@ class Collector:
         metadata, version = obj.get("metadata"), obj.get("apiVersion")
         if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str) or not isinstance(version, str):
             raise SnapshotError(f"{source}: a {obj['kind']} lacks metadata.name or apiVersion")
-        type_ = version.rpartition("/")[0], obj["kind"]
-        if type_ in IGNORED:
+        group_kind = version.rpartition("/")[0], obj["kind"]
+        if group_kind in IGNORED:
             return
         self.count += 1
         self.kinds.add(obj["kind"])
-        if type_ == ("", "Pod"):
+        if group_kind == ("", "Pod"):
             self.pod_sources.add(source)
         obj = self._intern(without_field(obj, ("metadata", "managedFields")) if "managedFields" in metadata else obj)
-        kind = self._built_in.get(type_)
+        kind = self._built_in.get(group_kind)
         if kind is None:
-            self._custom[type_].append(obj)
+            self._custom[group_kind].append(obj)
             return
         try:
             self._put(kind, self._conformer.conform(obj, kind))
@@ -93,7 +96,7 @@ class Collector:
             obj = kind.default(obj)
         known, key = self.snapshot.objects.setdefault(kind.resource, {}), key_of(obj)
         if key in known and known[key] != obj:
-            self._repeated.add(f"{kind.kind} {key}")
+            self._duplicates.add(f"{kind.kind} {key}")
         known[key] = obj
 
     def finish(self) -> None:
@@ -109,19 +112,22 @@ class Collector:
                 kind = kind_of(definition)
                 for obj in objects:
                     self._put(kind, {**obj, "metadata": self._conformer.struct(obj["metadata"], OBJECT_META)})
-        self._note_left_out()
+        self._warn_about_skipped_kinds()
         snapshot.warn("objects of other API versions are read as the stored version, without conversion", self._converted)
         snapshot.warn("fields that v1.36 does not have are dropped", self._conformer.dropped)
-        snapshot.warn("of objects that appear twice the last one counts", self._repeated)
+        snapshot.warn("of objects that appear twice the last one counts", self._duplicates)
 
-    def _note_left_out(self) -> None:
+    def _warn_about_skipped_kinds(self) -> None:
         """Warn about skipped kinds.
 
-        A misspelt or outdated built-in kind may affect every answer. Custom resources are recognized by the dot in their group.
+        A misspelt or outdated built-in kind may affect any result, so its warning is always shown. Custom resources are
+        recognized by the dot in their group.
         """
-        known, unknown = {name.lower() for _, name in self._built_in}, set[str]()
+        known = {name.lower() for _, name in self._built_in}
+        unknown: set[str] = set()
         for (group, name), objects in self._custom.items():
             is_built_in = "." not in group and (not group or name.lower() in known)
-            (self._skipped if is_built_in else unknown).add(f"{name} ({objects[0]['apiVersion']})")
+            skipped = self._skipped if is_built_in else unknown
+            skipped.add(f"{name} ({objects[0]['apiVersion']})")
         self.snapshot.warn("built-in kinds in a spelling or version that v1.36 cannot read are left out", self._skipped, general=True)
         self.snapshot.warn("kinds that neither v1.36 nor a dumped CustomResourceDefinition describes are left out", unknown)

@@ -1,7 +1,7 @@
-"""Fit dumped objects to the v1.36 schema: check types, drop nulls and unknown fields.
+"""Make the objects of a cluster dump conform to the Kubernetes v1.36 schema: check types, and drop nulls and unknown fields.
 
-A server has already decoded these objects, so far less is to do than for a manifest (``api.schema``). The objects are interned first,
-and a part that many of them share is checked once.
+A real apiserver has already accepted these objects, so the checks are much lighter than those for a manifest (``api.schema``). The objects
+are interned beforehand, so equal sub-objects are identical and are checked only once.
 """
 
 from functools import cache
@@ -14,29 +14,30 @@ from kubesim.api.memo import make_room
 from kubesim.api.schema import Field
 from kubesim.types import Object
 
-PARTS_MAX = 1 << 16
-NULLABLE = frozenset(("lastProbeTime", "lastTransitionTime", "eventTime", "firstTimestamp", "lastTimestamp"))  # as servers write them
+CACHE_SIZE_MAX = 1 << 16
+NULLABLE = frozenset(("lastProbeTime", "lastTransitionTime", "eventTime", "firstTimestamp", "lastTimestamp"))  # apiservers write null here
 # Name suffixes of the schema types whose required fields a simulation reads. Other types may lack required fields.
-SIMULATED = (
+STRICT_TYPE_SUFFIXES = (
     "DeploymentSpec", "SetSpec", "JobSpec", "PodSpec", "AutoscalerSpec", "ResourceSliceSpec", "VolumeAttachmentSpec",
     "Selector", "SelectorRequirement", "Term", "TopologySpreadConstraint", ".Container", ".Volume", ".Taint", "ContainerPort",
     "CSIPersistentVolumeSource", "ResourceSlice", "ResourcePool", ".Device", "CSINodeDriver",
 )  # fmt: skip
+# The Python type of each scalar ``Field.code``. Other codes are "@" (named type), "a" (array), "m" (map) and "q" (quantity).
 _SCALARS = {"s": str, "y": str, "t": str, "u": str, "i": int, "l": int, "b": bool}
 
 
-class Misfit(ValueError):
+class WrongType(ValueError):
     """A value has the wrong type. ``schema.check`` provides the details."""
 
 
 @cache
-def _struct(name: str) -> tuple[dict[str, Field], dict[str, type], frozenset[str]]:
-    """The fields of a definition, the Python types of its scalar fields, and those that a simulation requires."""
+def _struct_schema(name: str) -> tuple[dict[str, Field], dict[str, type], frozenset[str]]:
+    """Return a definition's fields, the Python types of its scalar fields, and the names of the fields that a simulation needs."""
     known = schema.definition(name)
     fields = {} if known is None else known.fields
-    required: tuple[str, ...] = known.required if known is not None and name.endswith(SIMULATED) else ()
-    required += ("values",) if name.endswith("SelectorRequirement") else ()  # by most operators
-    return fields, {key: _SCALARS[at.code] for key, at in fields.items() if at.code in _SCALARS}, frozenset(required)
+    required: tuple[str, ...] = known.required if known is not None and name.endswith(STRICT_TYPE_SUFFIXES) else ()
+    required += ("values",) if name.endswith("SelectorRequirement") else ()  # optional in the schema, but most operators need it
+    return fields, {key: _SCALARS[field.code] for key, field in fields.items() if field.code in _SCALARS}, frozenset(required)
 
 
 class Conformer:
@@ -44,31 +45,33 @@ class Conformer:
 
     def __init__(self) -> None:
         self.dropped: set[str] = set()
-        self._done: dict[int, tuple[Any, Field, Any]] = {}
-        self._absent: set[str] = set()  # the required fields that the present object lacks
+        # id(value) -> (value, its schema field, the conformed value). Keeping the value alive prevents reuse of its id.
+        self._cache: dict[int, tuple[Any, Field, Any]] = {}
+        self._missing_required: set[str] = set()  # the required fields that the present object lacks
 
     def conform(self, obj: Object, kind: Kind) -> Object:
         """Return the object fitted to the schema of its kind. Raises ValueError.
 
         It is validated only if it lacks a required field, because the zero value of that field may be valid.
         """
-        self._absent.clear()
-        fitted: Object = self.struct(obj, kind.schema)
-        for error in kind.validate(kind.default(fitted)) if self._absent else ():
-            if not self._absent.isdisjoint(tokens(error.field)):
+        self._missing_required.clear()
+        conformed: Object = self.struct(obj, kind.schema)
+        errors = kind.validate(kind.default(conformed)) if self._missing_required else ()
+        for error in errors:
+            if not self._missing_required.isdisjoint(tokens(error.field)):
                 raise ValueError(f"{error.field}: {error.message}")
-        return fitted
+        return conformed
 
     def struct(self, value: Any, name: str) -> Any:
-        """Return a value of the named definition: itself if nothing has to change. Raises ValueError."""
-        fields, scalars, required = _struct(name)
+        """Conform a value to the schema definition ``name``. Return the same object if nothing changes. Raises ValueError."""
+        fields, scalars, required = _struct_schema(name)
         if not fields:
             return value
         if type(value) is not dict:
-            raise Misfit
+            raise WrongType
         if required and not required <= value.keys():
-            self._absent |= required - value.keys()
-        changes: Object = {}
+            self._missing_required |= required - value.keys()
+        changes: Object = {}  # replacement values; None drops the field
         for key, item in value.items():
             if type(item) is scalars.get(key):
                 continue
@@ -78,32 +81,34 @@ class Conformer:
             elif item is None:
                 if key not in NULLABLE:
                     changes[key] = None
-            elif (fitted := self._part(item, fields[key])) is not item:
-                changes[key] = fitted
+            elif (conformed := self._conform_cached(item, fields[key])) is not item:
+                changes[key] = conformed
         return {key: item for key, item in (value | changes).items() if item is not None or key in NULLABLE} if changes else value
 
-    def _part(self, value: Any, at: Field) -> Any:
-        done = self._done.get(id(value))
-        if done is None or done[1] is not at:
-            make_room(self._done, PARTS_MAX)
-            done = self._done[id(value)] = (value, at, self.struct(value, at.ref) if at.code == "@" else self._other(value, at))
-        return done[2]
+    def _conform_cached(self, value: Any, field: Field) -> Any:
+        cached = self._cache.get(id(value))
+        if cached is None or cached[1] is not field:
+            make_room(self._cache, CACHE_SIZE_MAX)
+            conformed = self.struct(value, field.ref) if field.code == "@" else self._conform_non_struct(value, field)
+            cached = self._cache[id(value)] = (value, field, conformed)
+        return cached[2]
 
-    def _other(self, value: Any, at: Field) -> Any:
-        if at.code == "q":
+    def _conform_non_struct(self, value: Any, field: Field) -> Any:
+        if field.code == "q":
             text = quantity.as_text(value)
             quantity.parse(text)
             return text
-        if at.item is None:
-            if type(value) is not _SCALARS.get(at.code, type(value)):
-                raise Misfit
+        if field.item is None:
+            if type(value) is not _SCALARS.get(field.code, type(value)):
+                raise WrongType
             return value
-        if type(value) is not (list if at.code == "a" else dict):
-            raise Misfit
+        if type(value) is not (list if field.code == "a" else dict):
+            raise WrongType
         if isinstance(value, list):
-            fitted: Any = [self._part(item, at.item) for item in value]
-            if at.item.ref.endswith("Condition") and "status" in _struct(at.item.ref)[0]:
-                fitted = [each if "status" in each else {**each, "status": "Unknown"} for each in fitted if "type" in each]
+            conformed: Any = [self._conform_cached(item, field.item) for item in value]
+            if field.item.ref.endswith("Condition") and "status" in _struct_schema(field.item.ref)[0]:
+                # Drop conditions without a type, and default a missing status.
+                conformed = [each if "status" in each else {**each, "status": "Unknown"} for each in conformed if "type" in each]
         else:
-            fitted = {key: self._part(item, at.item) for key, item in value.items() if item is not None}
-        return value if fitted == value else fitted
+            conformed = {key: self._conform_cached(item, field.item) for key, item in value.items() if item is not None}
+        return value if conformed == value else conformed

@@ -1,4 +1,4 @@
-"""Detect a dump that may cover only some namespaces. Its nodes look emptier than they are, and no other check would notice."""
+"""Detect a cluster dump that may lack some namespaces. Its nodes would look emptier than they are, and no other check would notice."""
 
 from kubesim.api.meta import namespace_of
 from kubesim.snapshot.model import Snapshot, some
@@ -8,7 +8,7 @@ REMEDY = "kubectl get all,pdb,pvc,ns -A -o json"
 
 
 def check_namespaces(snapshot: Snapshot, has_gathered_pods_only: bool) -> None:
-    """Warn if all Pods are from a must-gather, or look like the output of kubectl without ``-A``."""
+    """Warn if all Pods come from an OpenShift must-gather, or if they look like the output of kubectl without ``-A``."""
     namespaces = sorted(set(map(namespace_of, snapshot.all("pods"))))
     others = [name for name in namespaces if name != "kube-system"]
     if has_gathered_pods_only:

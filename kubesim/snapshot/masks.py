@@ -1,4 +1,7 @@
-"""Replace masked IP addresses, such as the ``***HIDDEN***`` of support bundles, by made-up ones. No placement depends on them."""
+"""Replace the masked IP addresses in a cluster dump, such as the ``***HIDDEN***`` of support bundles, with made-up valid ones.
+
+Scheduling does not depend on these addresses.
+"""
 
 from collections.abc import Callable, Iterator
 from functools import lru_cache
@@ -11,21 +14,21 @@ from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 
-SPARE = "198.18.0.0/15"  # reserved for benchmarks
-IN_POD_SPEC = ("hostAliases.ip", "dnsConfig.nameservers", "containers.ports.hostIP")
-ADDRESSES = {
+REPLACEMENT_CIDR = "198.18.0.0/15"  # reserved for benchmarks
+POD_SPEC_ADDRESS_PATHS = ("hostAliases.ip", "dnsConfig.nameservers", "containers.ports.hostIP")
+ADDRESS_PATHS = {
     "nodes": ("status.addresses.address",),
-    "pods": ("status.podIP", "status.hostIP", *(f"spec.{path}" for path in IN_POD_SPEC)),
+    "pods": ("status.podIP", "status.hostIP", *(f"spec.{path}" for path in POD_SPEC_ADDRESS_PATHS)),
     "services": ("spec.externalIPs", "spec.loadBalancerIP", "status.loadBalancer.ingress.ip"),
     "endpoints": ("subsets.addresses.ip", "subsets.notReadyAddresses.ip"),
     "endpointslices.discovery.k8s.io": ("endpoints.addresses",),
     **dict.fromkeys(
         ("deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "replicationcontrollers"),
-        tuple(f"spec.template.spec.{path}" for path in IN_POD_SPEC),
+        tuple(f"spec.template.spec.{path}" for path in POD_SPEC_ADDRESS_PATHS),
     ),
 }
 # Fields that are left out if masked: the simulation fills them in, or does without.
-DROPPED = {
+DROPPED_PATHS = {
     "nodes": ("spec.podCIDR", "spec.podCIDRs"),
     "pods": ("status.podIPs", "status.hostIPs"),
     "services": ("spec.loadBalancerSourceRanges",),
@@ -34,13 +37,16 @@ DROPPED = {
 
 def unmask(snapshot: Snapshot) -> None:
     """Give every object valid addresses."""
-    before = {resource: dict(snapshot.objects.get(resource, {})) for resource in ADDRESSES}
-    spare, fixed = map(str, IPv4Network(SPARE).hosts()), str(IPv4Network(SPARE)[-2])
+    before = {resource: dict(snapshot.objects.get(resource, {})) for resource in ADDRESS_PATHS}
+    unused = map(str, IPv4Network(REPLACEMENT_CIDR).hosts())
+    fixed = str(IPv4Network(REPLACEMENT_CIDR)[-2])
     for resource, objects in before.items():
         for key, obj in objects.items():
-            for path in ADDRESSES[resource]:  # a template must equal those of its revisions and Pods
-                obj = _replaced(obj, path.split("."), (lambda: fixed) if path.endswith(IN_POD_SPEC) else (lambda: next(spare, fixed)))
-            for path in DROPPED.get(resource, ()):
+            for path in ADDRESS_PATHS[resource]:
+                # Pod specs always get the same address, so that a template still equals its revisions and Pods.
+                make_address = (lambda: fixed) if path.endswith(POD_SPEC_ADDRESS_PATHS) else (lambda: next(unused, fixed))
+                obj = _replace_masked(obj, path.split("."), make_address)
+            for path in DROPPED_PATHS.get(resource, ()):
                 obj = _without_masked(obj, *path.split("."))
             snapshot.objects[resource][key] = obj
     _unmask_services(snapshot)
@@ -60,16 +66,18 @@ def is_masked(text: str) -> bool:
     return False
 
 
-def _replaced(value: Any, path: list[str], make: Callable[[], str]) -> Any:
+def _replace_masked(value: Any, path: list[str], make: Callable[[], str]) -> Any:
     """Return ``value`` with masked addresses at ``path`` replaced, or the same object if there are none."""
     if isinstance(value, list):
-        items = [_replaced(item, path, make) for item in value]
+        items = [_replace_masked(item, path, make) for item in value]
         return value if items == value else items
     if not path:
         return make() if is_masked(value) else value
-    if not value.get(path[0]) or (path == ["address"] and not value.get("type", "").endswith("IP")) or value.get("addressType") == "FQDN":
+    if not value.get(path[0]):
         return value
-    part = _replaced(value[path[0]], path[1:], make)
+    if (path == ["address"] and not value.get("type", "").endswith("IP")) or value.get("addressType") == "FQDN":
+        return value  # a host name, not an IP address
+    part = _replace_masked(value[path[0]], path[1:], make)
     return value if part is value[path[0]] else {**value, path[0]: part}
 
 
@@ -80,6 +88,7 @@ def _without_masked(obj: Object, part: str, field: str) -> Object:
 
 
 def _unmask_services(snapshot: Snapshot) -> None:
+    """Drop masked ServiceCIDRs and IPAddresses, and give each Service with a masked cluster IP a free IPv4 address."""
     ranges = snapshot.objects.get("servicecidrs.networking.k8s.io", {})
     addresses = snapshot.objects.get("ipaddresses.networking.k8s.io", {})
     for key in [key for key, each in ranges.items() if any(map(is_masked, each.get("spec", {}).get("cidrs") or ["none"]))]:

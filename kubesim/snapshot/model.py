@@ -1,4 +1,7 @@
-"""A snapshot: the objects of a cluster at one time, and what the simulation assumes about them."""
+"""``Snapshot``: the objects of a cluster at one point in time, and the assumptions that a simulation makes about them.
+
+A snapshot comes either from a dump (``kubectl get`` output of a real cluster) or from a saved cluster (a file from ``Cluster.save``).
+"""
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
@@ -13,7 +16,7 @@ from kubesim.kernel.time import EPOCH_NS, format_time
 from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
-STAND_IN = "kubesim.dev/stand-in"
+STAND_IN = "kubesim.dev/stand-in"  # the annotation on placeholders for objects that the dump lacks
 EXAMPLES_MAX = 3
 
 
@@ -30,17 +33,17 @@ class Snapshot:
         objects: By resource (``pods``, ``deployments.apps``), then by ``namespace/name``.
         now_ns: The time at which the clock starts.
         warnings: One sentence for each assumption.
-        subjects: For a warning that applies to some objects only, its assumption and their names. Others apply to every answer.
-        kinds: The kinds that were dumped, even as an empty list; None if nothing was left out.
+        subjects: Maps a warning about specific objects to (assumption, object names). Warnings not listed here apply to the whole cluster.
+        kinds: The kinds that were dumped, even if only as an empty list. None if the snapshot is known to be complete.
         held: Uids of the objects that their controller or kubelet leaves alone until they are affected by a change.
-        absent_owners: Uids of owners that count as existing.
+        absent_owners: Uids of owners that the dump lacks but that are treated as existing, so their dependents are not collected.
         replaced_owners: Uids of owners without a simulated controller, whose Pods are replaced by copies.
-        expected_pods: By a PodDisruptionBudget's uid, the dumped count, for use when its Pods' owners cannot be read.
+        expected_pods: The dumped ``status.expectedPods`` of each PodDisruptionBudget by uid, used when its Pods' owners cannot be read.
         down_nodes: Nodes whose kubelet does not run.
         service_cidr: The range of Service addresses.
         revision: The store's revision in a saved cluster; 0 for a dump, whose objects are renumbered.
         options: A saved cluster's ``ClusterConfig`` fields.
-        unsaved_options: The names of its options that a file cannot hold.
+        unsaved_options: The names of a saved cluster's options that could not be written to the file.
     """
 
     source: str
@@ -88,21 +91,22 @@ class Snapshot:
         found = self.get(resource, namespace, name)
         if found is None:
             kind = KINDS.by_resource(resource)
-            own: Object = {"name": name, **({"namespace": namespace} if namespace else {}), **(metadata or {})}
-            own["annotations"] = {**own.get("annotations", {}), STAND_IN: "true"}
-            found = self.identified(resource, kind.default({"kind": kind.kind, "apiVersion": kind.api_version, "metadata": own, **fields}))
+            new_metadata: Object = {"name": name, **({"namespace": namespace} if namespace else {}), **(metadata or {})}
+            new_metadata["annotations"] = {**new_metadata.get("annotations", {}), STAND_IN: "true"}
+            placeholder = kind.default({"kind": kind.kind, "apiVersion": kind.api_version, "metadata": new_metadata, **fields})
+            found = self.identified(resource, placeholder)
             self.put(resource, found)
         return found
 
     def identified(self, resource: str, obj: Object) -> Object:
-        """The object with a uid and a creation time, if it lacks them."""
-        made = {"uid": Stream(0, f"snapshot/{resource}/{key_of(obj)}").uuid(), "creationTimestamp": format_time(self.now_ns)}
-        return {**obj, "metadata": {**made, **obj["metadata"]}}
+        """Return the object with a deterministic uid and a creation time added, where it lacks them."""
+        generated = {"uid": Stream(0, f"snapshot/{resource}/{key_of(obj)}").uuid(), "creationTimestamp": format_time(self.now_ns)}
+        return {**obj, "metadata": {**generated, **obj["metadata"]}}
 
     def warn(self, assumption: str, names: Iterable[str], *, general: bool = False, minor: bool = False) -> None:
         """Add one warning for an assumption, with examples from ``names``. Do nothing if ``names`` is empty.
 
-        What-if answers show it if they involve these objects. They always show a ``general`` warning, and never a ``minor`` one.
+        A what-if analysis shows the warning if it involves these objects. It always shows a ``general`` warning, and never a ``minor`` one.
         """
         if distinct := sorted(set(names)):
             self.warnings.append(f"{assumption}: {some(distinct)}")
@@ -111,6 +115,6 @@ class Snapshot:
 
 
 def some(names: Collection[str]) -> str:
-    """The first few names, and how many more there are."""
+    """Format the first few names and the number of remaining ones, as in "a, b, c and 4 more"."""
     more = len(names) - EXAMPLES_MAX
     return ", ".join(list(names)[:EXAMPLES_MAX]) + (f" and {more:,} more" if more > 0 else "")

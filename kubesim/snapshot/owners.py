@@ -1,6 +1,7 @@
-"""Owners that a dump lacks, or whose controller is not simulated.
+"""Handle the Pods in a cluster dump whose owner is missing from the dump, or whose controller is not simulated.
 
-ReplicaSets and DaemonSets are rebuilt from their Pods. Other absent owners count as existing, and their Pods are replaced by copies.
+Missing ReplicaSets and DaemonSets are rebuilt from their Pods. Other missing owners are treated as existing, so that the garbage collector
+keeps their dependents. When a Pod of such an owner is deleted, ``replacer.py`` creates a copy of it.
 """
 
 from collections import defaultdict
@@ -22,7 +23,7 @@ PodsByOwner = dict[str, list[Object]]
 
 
 def pods_by_owner(snapshot: Snapshot) -> PodsByOwner:
-    """The Pods by their controller's uid, oldest first; those without one under the empty string."""
+    """Group the Pods by their controller's uid, oldest first. Pods without a controller are under the empty string."""
     found = defaultdict(list)
     for pod in sorted(snapshot.all("pods"), key=lambda pod: pod["metadata"]["creationTimestamp"]):
         found[(controller_of(pod) or {}).get("uid", "")].append(pod)
@@ -33,24 +34,28 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     """Make sure that no object loses its owner, and that every controlled Pod is replaced."""
     simulated = {uid_of(owner) for owner in snapshot.all(*POD_OWNERS)}
     rebuilt, copied = [], []
-    for uid, own in pods.items():
-        owner = controller_of(own[0])
-        if owner is None or uid in simulated or owner["kind"] == "Node" or not (live := active(own)):
+    for uid, owned_pods in pods.items():
+        owner = controller_of(owned_pods[0])
+        if owner is None or uid in simulated or owner["kind"] == "Node":
             continue
-        label = f"{owner['kind']} {namespace_of(own[0])}/{owner['name']}"
-        if owner["apiVersion"] == "apps/v1" and owner["kind"] in _BUILDERS and _common_labels(own):
-            _BUILDERS[owner["kind"]](snapshot, owner, own, live)
+        live = active(owned_pods)
+        if not live:
+            continue
+        label = f"{owner['kind']} {namespace_of(owned_pods[0])}/{owner['name']}"
+        if owner["apiVersion"] == "apps/v1" and owner["kind"] in _BUILDERS and _common_labels(owned_pods):
+            _BUILDERS[owner["kind"]](snapshot, owner, owned_pods, live)
             rebuilt.append(label)
         elif replace_pods:
             snapshot.replaced_owners.add(uid)
             copied.append(label)
-    _give_to_deployments(snapshot)
+    _link_to_deployments(snapshot)
     snapshot.warn("absent ReplicaSets and DaemonSets are rebuilt from their Pods", rebuilt)
     snapshot.warn("deleted Pods of absent or custom controllers are replaced by copies", copied)
-    _note_absent(snapshot)
-    short = (each for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
-    snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", map(key_of, short), general=True)
-    snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _counted_pods(each))}
+    _record_absent_owners(snapshot)
+    undercounted = (each for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
+    names = map(key_of, undercounted)
+    snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", names, general=True)
+    snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _expected_pods(each))}
 
 
 def active(pods: list[Object]) -> list[Object]:
@@ -62,12 +67,12 @@ def _reported_pods(owner: Object) -> int:
     return int(max(owner.get("status", {}).get(name, 0) for name in ("replicas", "currentNumberScheduled", "active")))
 
 
-def _counted_pods(budget: Object) -> int:
+def _expected_pods(budget: Object) -> int:
     status = budget.get("status", {})
     return 0 if any(each.get("reason") == "SyncFailed" for each in status.get("conditions", ())) else int(status.get("expectedPods", 0))
 
 
-def _note_absent(snapshot: Snapshot) -> None:
+def _record_absent_owners(snapshot: Snapshot) -> None:
     objects = snapshot.all(*snapshot.objects)
     present = set(map(uid_of, objects))
     absent = {each["uid"]: each for obj in objects for each in obj["metadata"].get("ownerReferences", ()) if each["uid"] not in present}
@@ -80,18 +85,18 @@ def _common_labels(objects: list[Object]) -> dict[str, str]:
     return {key: value for key, value in shared if key not in (POD_LABEL, TEMPLATE_GENERATION_LABEL)}
 
 
-def _stand_in(snapshot: Snapshot, resource: str, owner: Object, pods: list[Object], template: Object, **spec: object) -> None:
+def _add_placeholder_owner(snapshot: Snapshot, resource: str, owner: Object, pods: list[Object], template: Object, **spec: object) -> None:
     labels = _common_labels(pods)
     metadata = {"uid": owner["uid"], "generation": 1, "creationTimestamp": pods[0]["metadata"]["creationTimestamp"], "labels": labels}
     spec |= {"selector": {"matchLabels": labels}, "template": template}
     snapshot.stand_in(resource, namespace_of(pods[0]), owner["name"], metadata, spec=spec)
 
 
-def _replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
-    _stand_in(snapshot, REPLICA_SETS, owner, pods, template_from(live[-1]), replicas=len(live))
+def _rebuild_replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
+    _add_placeholder_owner(snapshot, REPLICA_SETS, owner, pods, template_from(live[-1]), replicas=len(live))
 
 
-def _daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
+def _rebuild_daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
     """Rebuild a DaemonSet from its Pods.
 
     The controller overwrites each Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod.
@@ -99,27 +104,32 @@ def _daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: lis
     template = template_from(live[-1])
     spec = template["spec"]
     affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}
-    rule = Template({**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}, "")
+    parsed_template = Template({**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}, "")
     names = set(map(target_node, pods))
-    having = [node for node in snapshot.all("nodes") if name_of(node) in names]
-    others = [node for node in snapshot.all("nodes") if name_of(node) not in names and rule.fits(node)[0]]
-    common = _common_labels(having) if having else {}
+    with_pod = [node for node in snapshot.all("nodes") if name_of(node) in names]
+    without_pod = [node for node in snapshot.all("nodes") if name_of(node) not in names and parsed_template.fits(node)[0]]
+    common = _common_labels(with_pod) if with_pod else {}
+    # Prefer one label that separates the two sets of nodes, trying the hostname last. Otherwise exclude nodes by name.
     for key in sorted(common, key=lambda key: key == "kubernetes.io/hostname"):
-        if others and all(labels_of(node).get(key) != common[key] for node in others):
-            spec["nodeSelector"], others = {**spec.get("nodeSelector", {}), key: common[key]}, []
-    if others:
-        fields = [{"key": "metadata.name", "operator": "NotIn", "values": [name_of(node)]} for node in others]
+        if without_pod and all(labels_of(node).get(key) != common[key] for node in without_pod):
+            spec["nodeSelector"] = {**spec.get("nodeSelector", {}), key: common[key]}
+            without_pod = []
+    if without_pod:
+        fields = [{"key": "metadata.name", "operator": "NotIn", "values": [name_of(node)]} for node in without_pod]
         affinity["nodeAffinity"] = {REQUIRED: {"nodeSelectorTerms": [{"matchFields": fields}]}}
     if affinity:
         spec["affinity"] = affinity
-    _stand_in(snapshot, DAEMON_SETS, owner, pods, template, updateStrategy={"type": "OnDelete"})
+    _add_placeholder_owner(snapshot, DAEMON_SETS, owner, pods, template, updateStrategy={"type": "OnDelete"})
 
 
-_BUILDERS = {"ReplicaSet": _replica_set, "DaemonSet": _daemon_set}
+_BUILDERS = {"ReplicaSet": _rebuild_replica_set, "DaemonSet": _rebuild_daemon_set}
 
 
-def _give_to_deployments(snapshot: Snapshot) -> None:
-    """Link rebuilt ReplicaSets to the Deployment in their name. The newest gets its template, so that no rollout starts."""
+def _link_to_deployments(snapshot: Snapshot) -> None:
+    """Make each rebuilt ReplicaSet a dependent of the Deployment that its name implies.
+
+    If a Deployment has no up-to-date ReplicaSet, the newest rebuilt one gets the Deployment's template, so that no rollout starts.
+    """
     sets = sorted(snapshot.all(REPLICA_SETS), key=lambda each: each["metadata"]["creationTimestamp"], reverse=True)
     up_to_date = set()
     for replica_set in sorted(sets, key=lambda each: controller_of(each) is None):
@@ -137,12 +147,12 @@ def _give_to_deployments(snapshot: Snapshot) -> None:
             deployment = snapshot.identified("absent", absent)
         elif uid_of(deployment) not in up_to_date:
             up_to_date.add(uid_of(deployment))
-            spec = {**spec, **_hashed(deployment["spec"], {HASH_LABEL: hash_})}
+            spec = {**spec, **_selector_and_template_with(deployment["spec"], {HASH_LABEL: hash_})}
         owned = {**metadata, "ownerReferences": [controller_reference(deployment)]}
         snapshot.put(REPLICA_SETS, {**replica_set, "metadata": owned, "spec": spec})
 
 
-def _hashed(spec: Object, label: Object) -> Object:
+def _selector_and_template_with(spec: Object, label: Object) -> Object:
     selector, template = spec["selector"], spec["template"]
     return {
         "selector": {**selector, "matchLabels": {**selector.get("matchLabels", {}), **label}},

@@ -1,7 +1,8 @@
-"""Parse a file of a dump into documents.
+"""Parse one JSON or YAML file of a cluster dump into documents.
 
-A dump is usually one List, far larger than a manifest. Its items are cut off in batches, so that only one batch at a time exists as
-unshared objects. What remains is a shorter document of the same form, for the common loader.
+A dump is usually a single List that is far larger than a manifest. To bound memory, its items are split off and yielded in batches, which
+the caller interns before the next batch is parsed. The remainder is a shorter document of the same form, and goes through the general
+manifest loader.
 """
 
 import re
@@ -17,7 +18,7 @@ from kubesim.snapshot.model import SnapshotError
 
 BATCH_BYTES = 1 << 16
 HEAD_BYTES = 4096
-FALSE_CUTS_MAX = 64
+FAILED_SPLITS_MAX = 64
 LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
 _BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # rapidyaml reads these as strings
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
@@ -36,23 +37,25 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
     content = _without_logs(content)
     is_json = content[:HEAD_BYTES].lstrip().startswith((b"{", b"["))
     if not is_json:
-        content = content.replace(b"***HIDDEN***", b"___HIDDEN___")  # support bundles mask without quotes, which makes it an alias
-    lines = 0
-    for part in _split(content, b"\n}\n{", 3) if is_json else _split(content, b"\n---\n", 1):
+        content = content.replace(b"***HIDDEN***", b"___HIDDEN___")  # unquoted, this mask of support bundles would be a YAML alias
+    lines_before = 0
+    parts = _split(content, b"\n}\n{", 3) if is_json else _split(content, b"\n---\n", 1)  # one per top-level document
+    for part in parts:
         rest = yield from (_json_batches(part) if is_json else _yaml_batches(part))
         try:
-            yield from (shallow(each, source) for each in _whole(rest, source))
+            yield from (shallow(each, source) for each in _parse_whole(rest, source))
         except ManifestError as error:
+            # Convert the line number in ``rest`` to one in the file, by adding the earlier documents and the removed batches.
             problem = error.problems[0]
             is_after_batches = problem.line > rest.count(b"\n", 0, rest.find(b"items")) + 1
-            line = lines + problem.line + (part.count(b"\n") - rest.count(b"\n") if is_after_batches else 0)
+            line = lines_before + problem.line + (part.count(b"\n") - rest.count(b"\n") if is_after_batches else 0)
             what = "the JSON is truncated or malformed" if is_json else problem.message
             raise SnapshotError(f"{source}: {f'line {line}: ' if problem.line else ''}{what}") from None
-        lines += 0 if part is content else part.count(b"\n")
+        lines_before += 0 if part is content else part.count(b"\n")
 
 
 def shallow(document: Any, source: str, depth: int = 0) -> Any:
-    """Return a document whose lists of objects are not nested too deeply. The interner bounds the objects themselves."""
+    """Return ``document`` unchanged, or raise SnapshotError if its Lists nest too deeply. The interner limits the depth within objects."""
     if depth > DEPTH_MAX:
         raise SnapshotError(f"{source}: lists are nested too deeply; expected at most {DEPTH_MAX} levels")
     items = document.get("items") if isinstance(document, dict) else document
@@ -61,7 +64,7 @@ def shallow(document: Any, source: str, depth: int = 0) -> Any:
     return document
 
 
-def _whole(content: bytes, source: str) -> list[Any]:
+def _parse_whole(content: bytes, source: str) -> list[Any]:
     try:
         return [orjson.loads(content)]
     except orjson.JSONDecodeError:
@@ -72,6 +75,7 @@ def _whole(content: bytes, source: str) -> list[Any]:
 
 
 def _split(content: bytes, boundary: bytes, offset: int) -> Iterator[bytes]:
+    """Split ``content`` at each ``boundary``. The first ``offset`` bytes of the boundary stay with the preceding part."""
     start = 0
     while (end := content.find(boundary, start)) >= 0:
         yield content[start : end + offset]
@@ -89,24 +93,27 @@ def _without_logs(content: bytes) -> bytes:
 
 
 def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
-    """Split a JSON List wherever the opening text of its first item recurs. A split inside an item is detected: it does not parse."""
+    """Yield a JSON List's items as smaller Lists, and return the remaining bytes.
+
+    The list is split wherever the opening text of its first item recurs. A split inside an item does not parse, and is skipped.
+    """
     found = _JSON_ITEMS.search(content, 0, HEAD_BYTES)
     header = found and _json_or_none(content[: found.start(1)] + b"]}")
     if found is None or header is None:
         return content
     separator = re.compile(b", ?" + re.escape(found[1]))
     position = found.start(1)
-    search_from, false_cuts = position + BATCH_BYTES, 0
-    while false_cuts < FALSE_CUTS_MAX and (cut := separator.search(content, search_from)):
+    search_from, failed_splits = position + BATCH_BYTES, 0
+    while failed_splits < FAILED_SPLITS_MAX and (cut := separator.search(content, search_from)):
         items = _json_or_none(b"[%b]" % content[position : cut.start()])
         if items is None:
-            search_from, false_cuts = cut.end(), false_cuts + 1
+            search_from, failed_splits = cut.end(), failed_splits + 1
             continue
         if "kind" not in header and "kind" not in items[0]:
             break  # a typed list that names its kind after its items
         yield {"kind": "List", **header, "items": items}
         position = cut.start() + 1
-        search_from, false_cuts = position + BATCH_BYTES, 0
+        search_from, failed_splits = position + BATCH_BYTES, 0
     return content[: found.start(1)] + content[position:]
 
 
@@ -118,7 +125,7 @@ def _json_or_none(text: bytes | str) -> Any:
 
 
 def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
-    """Split a YAML List into batches of items. Each item starts with a dash in the same column."""
+    """Yield a YAML List's items as smaller Lists, and return the remaining bytes. Each item starts with a dash in the same column."""
     found = _YAML_ITEMS.search(content, 0, HEAD_BYTES)
     if found is None or len(content) < BATCH_BYTES:
         return content
@@ -128,14 +135,21 @@ def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
     envelope = content[:position] + content[end : end + HEAD_BYTES]
     kind, version = _YAML_KIND.search(envelope), _YAML_VERSION.search(envelope)
     header = {"kind": kind[1].decode() if kind else "List", "apiVersion": version[1].decode() if version else "v1"}
-    while (cut := content.find(b"\n" + found[1], position + BATCH_BYTES, end) + 1) and (items := _yaml_items(content[position:cut])):
+    while True:
+        cut = content.find(b"\n" + found[1], position + BATCH_BYTES, end) + 1  # the start of the next item, or 0 if there is none
+        items = _yaml_items(content[position:cut]) if cut else None
+        if not items:
+            break
         yield {**header, "items": items}
         position = cut
     return content[: found.end()] + content[position:]
 
 
 def _yaml_items(batch: bytes) -> Any:
-    """Parse with rapidyaml, many times faster than the common loader. None for a batch with errors, or anchors that later ones may use."""
+    """Parse a batch with rapidyaml, which is many times faster than the general loader.
+
+    Return None if the batch has errors, or defines anchors that later batches may use.
+    """
     import ryml  # type: ignore[import-untyped]
 
     try:
@@ -143,7 +157,9 @@ def _yaml_items(batch: bytes) -> Any:
         if _YAML_ANCHOR.search(batch) and any(tree.has_anchor(node) for node in range(tree.size())):
             return None
         text = ryml.emit_json(tree)
-        is_faithful = not any(word in batch for word in _BOOLEANS) and '.inf"' not in text and '.nan"' not in text  # from inf and nan
-        return (is_faithful and _json_or_none(text)) or _whole(batch, "")[0]  # rapidyaml does not escape control characters
+        # Fall back to the general loader where rapidyaml's JSON is wrong: capitalised booleans, inf, nan, unescaped control characters.
+        is_faithful = not any(word in batch for word in _BOOLEANS) and '.inf"' not in text and '.nan"' not in text
+        items = _json_or_none(text) if is_faithful else None
+        return items or _parse_whole(batch, "")[0]
     except (ryml.ExceptionBasic, ValueError):
         return None

@@ -1,4 +1,4 @@
-"""Read files into a ``Snapshot``."""
+"""``read_snapshot``: read a ``kubectl`` dump of a real cluster, or a file from ``Cluster.save``, into a ``Snapshot`` for simulation."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -46,17 +46,21 @@ def read_snapshot(
     with malformed_as_error(snapshot):
         for source in sources:
             if not isinstance(source, str | Path):
-                collector.add(shallow(dict(source) if isinstance(source, Mapping) else list(source), "<objects>"), "<objects>")
+                objects = dict(source) if isinstance(source, Mapping) else list(source)
+                collector.add(shallow(objects, "<objects>"), "<objects>")
                 continue
             for name, content in files.read(source):
                 if not content:  # what a redirection leaves when kubectl fails
                     snapshot.warnings.append(f"{name} is empty")
-                for document in documents(content, name) if name == source_name(source) else bundles.documents(content, name):
+                is_single_file = name == source_name(source)  # otherwise it is in a folder or archive, and may be skipped
+                parsed = documents(content, name) if is_single_file else bundles.documents(content, name)
+                for document in parsed:
                     collector.add(document, name)
                     show(f"reading {name}: {collector.count:,} objects")
         bundles.note(snapshot)
         collector.finish()
-        if not saved.read_headers(snapshot, collector.headers, collector.kinds):
+        is_saved_cluster = saved.read_headers(snapshot, collector.headers, collector.kinds)
+        if not is_saved_cluster:
             if not snapshot.all("nodes"):
                 remedy = f"include them, as in kubectl get nodes,all -A -o json{bundles.explain_no_nodes()}"
                 raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; {remedy}")
@@ -78,7 +82,7 @@ def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
 
 
 def _culprit(error: BaseException) -> str:
-    """The object that the innermost function was working on, if that is clear."""
+    """Guess which object caused an error, from the local variables of the innermost stack frame that has a Kubernetes object."""
     for frame, _ in reversed(list(walk_tb(error.__traceback__))):
         objects = (each for each in frame.f_locals.values() if isinstance(each, dict) and "kind" in each)
         if names := {f"{each['kind']} {key_of(each)}" for each in objects if value_at(each, "metadata.name")}:

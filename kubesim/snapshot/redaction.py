@@ -1,4 +1,7 @@
-"""Reduce dumped objects to what a simulation reads. Only strings listed in ``allowed.py`` are kept, so unknown fields leak nothing."""
+"""Redact the objects that ``kubesim snapshot`` dumps from a real cluster, leaving only what a simulation needs.
+
+Only the string fields listed in ``allowed.py`` are kept, so an unknown field cannot leak data.
+"""
 
 from functools import cache
 from typing import Any
@@ -13,11 +16,12 @@ from kubesim.snapshot import allowed
 from kubesim.snapshot.collecting import OBJECT_META
 from kubesim.types import Object
 
-PLACEHOLDER = "redacted"  # where an object would be invalid without the text
+PLACEHOLDER = "redacted"  # replaces a string without which the object would be invalid
 URL_PLACEHOLDER = "https://redacted.invalid/"
 POD_SPEC = "io.k8s.api.core.v1.PodSpec"
-CONTAINERS = ("Container", "EphemeralContainer")
-TEXT = ("s", "y")  # the schema's codes of strings and bytes
+CONTAINER_TYPES = ("Container", "EphemeralContainer")
+# The ``Field.code`` of strings and bytes. Other codes used here are "@" (named type), "o" (untyped object) and "m" (map).
+TEXT_CODES = ("s", "y")
 
 
 def redact(obj: Object, keep_values: bool = False) -> None:
@@ -28,14 +32,14 @@ def redact(obj: Object, keep_values: bool = False) -> None:
     group = obj["apiVersion"].rpartition("/")[0]
     kind = _built_in().get((group, obj["kind"]))
     if obj["kind"] == "CustomResourceDefinition":
-        kept = {**obj, "spec": _definition_spec(obj.get("spec") or {})}
+        kept = {**obj, "spec": _redact_crd_spec(obj.get("spec") or {})}
     elif kind is not None:
-        kept = _struct(obj, kind.schema)
+        kept = _redact_struct(obj, kind.schema)
     elif group in allowed.WHOLE_GROUPS:
         kept = {key: _with_allowed_annotations(value) for key, value in obj.items()}
     else:
-        kept = {**_custom(obj), "apiVersion": obj["apiVersion"], "kind": obj["kind"]}
-    kept["metadata"] = _struct(obj["metadata"], OBJECT_META)
+        kept = {**_redact_untyped(obj), "apiVersion": obj["apiVersion"], "kind": obj["kind"]}
+    kept["metadata"] = _redact_struct(obj["metadata"], OBJECT_META)
     obj.clear()
     obj.update(kept)
 
@@ -45,40 +49,43 @@ def _built_in() -> dict[tuple[str, str], Kind]:
     return {(kind.group, kind.kind): kind for kind in KINDS}
 
 
-def _struct(value: Object, name: str) -> Object:
+def _redact_struct(value: Object, name: str) -> Object:
     """Return the allowed parts of a value of a built-in type. Fields that v1.36 does not have are dropped."""
     known, type_name = schema.definition(name), name.rpartition(".")[2]
     if known is None or not isinstance(value, dict):
         return {}
     kept = {}
     for key, item in value.items():
-        at = known.fields.get(key)
-        if at is not None and (found := _field(item, at, type_name, key)) is not None:
-            kept[key] = found
-        elif at is not None and (item is None or key in known.required or (type_name, key) == ("WebhookClientConfig", "url")):
+        field = known.fields.get(key)
+        if field is None:
+            continue
+        redacted = _redact_field(item, field, type_name, key)
+        if redacted is not None:
+            kept[key] = redacted
+        elif item is None or key in known.required or (type_name, key) == ("WebhookClientConfig", "url"):
             kept[key] = _placeholder(item, key)
-    if type_name in (*CONTAINERS, "ExecAction") and (value.get("command") or value.get("args")):
-        kept["command"] = _command([*(value.get("command") or ()), *(value.get("args") or ())])
+    if type_name in (*CONTAINER_TYPES, "ExecAction") and (value.get("command") or value.get("args")):
+        kept["command"] = _redact_command([*(value.get("command") or ()), *(value.get("args") or ())])
     return kept
 
 
-def _field(value: Any, at: Field, type_name: str, key: str) -> Any:
+def _redact_field(value: Any, field: Field, type_name: str, key: str) -> Any:
     """Return the allowed parts of one field, or None to drop it."""
     if value is None:
         return None
     if key == "annotations":
-        return _annotations(value)
-    if at.code == "@" and (known := schema.definition(at.ref)) is not None and known.fields:
-        return _struct(value, at.ref)
-    if at.code in ("@", "o"):
-        return _custom(value) if isinstance(value, dict) else None  # such as a ControllerRevision's data, or a driver's parameters
-    if at.item is None:
-        return value if at.code not in TEXT or _is_allowed(type_name, key) else None
-    if at.item.code in TEXT and not _is_allowed(type_name, key):
-        return dict.fromkeys(value, "") if at.code == "m" else None
-    if at.code == "m":
-        return {name: _field(each, at.item, type_name, key) for name, each in value.items()}
-    return [_field(each, at.item, type_name, key) for each in value]
+        return _allowed_annotations(value)
+    if field.code == "@" and (known := schema.definition(field.ref)) is not None and known.fields:
+        return _redact_struct(value, field.ref)
+    if field.code in ("@", "o"):
+        return _redact_untyped(value) if isinstance(value, dict) else None  # such as a ControllerRevision's data, or a driver's parameters
+    if field.item is None:
+        return value if field.code not in TEXT_CODES or _is_allowed(type_name, key) else None
+    if field.item.code in TEXT_CODES and not _is_allowed(type_name, key):
+        return dict.fromkeys(value, "") if field.code == "m" else None
+    if field.code == "m":
+        return {name: _redact_field(each, field.item, type_name, key) for name, each in value.items()}
+    return [_redact_field(each, field.item, type_name, key) for each in value]
 
 
 def _is_allowed(type_name: str, key: str) -> bool:
@@ -87,15 +94,17 @@ def _is_allowed(type_name: str, key: str) -> bool:
 
 def _placeholder(value: Any, key: str) -> Any:
     if isinstance(value, str):
-        return URL_PLACEHOLDER if key == "url" else "" if key in ("value", "message") else PLACEHOLDER
+        if key == "url":
+            return URL_PLACEHOLDER
+        return "" if key in ("value", "message") else PLACEHOLDER
     return [PLACEHOLDER] if isinstance(value, list) else None
 
 
-def _annotations(values: Any) -> Object:
+def _allowed_annotations(values: Any) -> Object:
     return {name: text for name, text in values.items() if name.startswith(allowed.ANNOTATION_PREFIXES)}
 
 
-def _command(words: list[str]) -> list[str]:
+def _redact_command(words: list[str]) -> list[str]:
     """Return a harmless command that exits like the original in a simulation."""
     ending = ending_of(words)
     if ending is None:
@@ -103,42 +112,45 @@ def _command(words: list[str]) -> list[str]:
     return ["sh", "-c", f"sleep {ending.after_ns // MILLISECOND / 1000:.3f}; exit {ending.code}"] if len(words) > 2 else words
 
 
-def _custom(value: Any) -> Any:
+def _redact_untyped(value: Any) -> Any:
     """Redact a value without a schema. Only Pod templates, conditions and ``allowed.CUSTOM_FIELDS`` are kept."""
     if isinstance(value, list):
-        return [kept for kept in map(_custom, value) if kept]
+        return [kept for kept in map(_redact_untyped, value) if kept]
     if not isinstance(value, dict):
         return None
     if isinstance(value.get("containers"), list):
-        return _pod_spec(value)
+        return _redact_pod_spec(value)
     kept: Object = {}
     for key, item in value.items():
         if key == "metadata" and isinstance(item, dict):
-            kept[key] = _struct(item, OBJECT_META)
+            kept[key] = _redact_struct(item, OBJECT_META)
         elif key == "conditions" and isinstance(item, list):
             kept[key] = [{name: each[name] for name in ("type", "status") if name in each} for each in item if isinstance(each, dict)]
         elif (key in allowed.CUSTOM_FIELDS and not isinstance(item, str)) or (key, item) == ("$patch", "replace"):
             kept[key] = item
-        elif found := _custom(item):
+        elif found := _redact_untyped(item):
             kept[key] = found
     return kept
 
 
-def _pod_spec(value: Object) -> Object:
+def _redact_pod_spec(value: Object) -> Object:
     """Redact a PodSpec. A value that only resembles one is dropped, since its fields may mean anything."""
-    return {} if any(problem.kind == "type" for problem in schema.check(value, POD_SPEC)) else _struct(value, POD_SPEC)
+    has_wrong_types = any(problem.kind == "type" for problem in schema.check(value, POD_SPEC))
+    return {} if has_wrong_types else _redact_struct(value, POD_SPEC)
 
 
 def _with_allowed_annotations(value: Any) -> Any:
     if not isinstance(value, dict):
         return value
-    return {key: _annotations(item) if key == "annotations" and item else _with_allowed_annotations(item) for key, item in value.items()}
+    return {
+        key: _allowed_annotations(item) if key == "annotations" and item else _with_allowed_annotations(item) for key, item in value.items()
+    }
 
 
-def _definition_spec(spec: Object) -> Object:
+def _redact_crd_spec(spec: Object) -> Object:
     """Keep a CRD's spec, which is public, except for the address of its conversion webhook."""
     webhook = (spec.get("conversion") or {}).get("webhook")
     if not webhook:
         return spec
-    address = _struct(webhook.get("clientConfig") or {}, "io.k8s.api.admissionregistration.v1.WebhookClientConfig")
+    address = _redact_struct(webhook.get("clientConfig") or {}, "io.k8s.api.admissionregistration.v1.WebhookClientConfig")
     return {**spec, "conversion": {**spec["conversion"], "webhook": {**webhook, "clientConfig": address}}}

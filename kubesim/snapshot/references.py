@@ -1,4 +1,7 @@
-"""Placeholders for missing objects that dumped Pods refer to: Namespaces, ServiceAccounts, classes, Secrets, ConfigMaps, volumes."""
+"""Add placeholders ("stand-ins") for objects that the Pods of a cluster dump refer to, but that the dump lacks.
+
+Without these Namespaces, ServiceAccounts, classes, Secrets, ConfigMaps and volumes, new Pods would be rejected or could not start.
+"""
 
 from kubesim.api.csi import ATTACHMENTS, attachment_name, csi_volume
 from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
@@ -13,7 +16,7 @@ from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwne
 from kubesim.types import Object
 
 PRIORITIES, RUNTIMES = "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io"
-ASSUMPTIONS = {
+WARNINGS_BY_RESOURCE = {
     "namespaces": "absent Namespaces get stand-ins without labels",
     "serviceaccounts": "absent ServiceAccounts get stand-ins",
     "secrets": "absent Secrets get stand-ins with empty values",
@@ -24,14 +27,15 @@ ASSUMPTIONS = {
     CLAIMS: "absent PersistentVolumeClaims get stand-ins, bound if their Pod has a node",
     VOLUMES: "absent PersistentVolumes get stand-ins that every node can use",
 }
-SIZE, MODES = {"storage": "1Gi"}, ["ReadWriteOnce"]
+DEFAULT_SIZE, DEFAULT_ACCESS_MODES = {"storage": "1Gi"}, ["ReadWriteOnce"]
 
 
 def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
     """Add what new Pods like the dumped ones need to be admitted and to start."""
-    uniform = set(map(uid_of, snapshot.all(REPLICA_SETS, DAEMON_SETS, JOBS)))
-    for uid, own in pods.items():
-        for pod in own[-1:] if uid in uniform else own:
+    identical_pod_owners = set(map(uid_of, snapshot.all(REPLICA_SETS, DAEMON_SETS, JOBS)))
+    for uid, owned_pods in pods.items():
+        samples = owned_pods[-1:] if uid in identical_pod_owners else owned_pods  # of identical Pods, one is enough
+        for pod in samples:
             _add_for_spec(snapshot, namespace_of(pod), pod["spec"])
     for owner in snapshot.all(DEPLOYMENTS, DAEMON_SETS, STATEFUL_SETS, JOBS, "cronjobs.batch"):
         _add_for_spec(snapshot, namespace_of(owner), owner["spec"].get("jobTemplate", owner)["spec"]["template"]["spec"])
@@ -39,24 +43,26 @@ def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
     _rename_attachments(snapshot)
     for name in sorted(set(map(namespace_of, snapshot.all(*snapshot.objects))) - {""}):
         snapshot.stand_in("namespaces", "", name, spec={"finalizers": ["kubernetes"]}, status={"phase": "Active"})
-    for resource, assumption in ASSUMPTIONS.items():
+    for resource, assumption in WARNINGS_BY_RESOURCE.items():
         names = (key_of(obj) for obj in snapshot.all(resource) if STAND_IN in annotations_of(obj))
         snapshot.warn(assumption, names, minor=resource not in (CLASSES, CLAIMS, VOLUMES))
 
 
 def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
-    if (name := spec.get("serviceAccountName")) and name != "default":
+    name = spec.get("serviceAccountName")
+    if name and name != "default":
         snapshot.stand_in("serviceaccounts", namespace, name)
-    if (name := spec.get("priorityClassName")) and name not in SYSTEM_CLASSES:
+    name = spec.get("priorityClassName")
+    if name and name not in SYSTEM_CLASSES:
         policy = spec.get("preemptionPolicy", "PreemptLowerPriority")
         snapshot.stand_in(PRIORITIES, "", name, value=spec.get("priority", 0), preemptionPolicy=policy)
     if name := spec.get("runtimeClassName"):
         snapshot.stand_in(RUNTIMES, "", name, handler="stand-in", overhead={"podFixed": spec.get("overhead", {})})
-    for need in needs_of(spec):
-        if need.name != ROOT_CA:  # a controller publishes it
-            found = snapshot.stand_in(need.resource, namespace, need.name)
-            if need.key and need.key not in found.get("data", ()) and need.key not in found.get("binaryData", ()):
-                snapshot.put(need.resource, {**found, "data": {**found.get("data", {}), need.key: ""}})
+    for ref in needs_of(spec):  # the Secrets and ConfigMaps that the Pod requires
+        if ref.name != ROOT_CA:  # a controller publishes it
+            found = snapshot.stand_in(ref.resource, namespace, ref.name)
+            if ref.key and ref.key not in found.get("data", ()) and ref.key not in found.get("binaryData", ()):
+                snapshot.put(ref.resource, {**found, "data": {**found.get("data", {}), ref.key: ""}})
 
 
 def _add_volumes(snapshot: Snapshot) -> None:
@@ -77,13 +83,13 @@ def _add_volumes(snapshot: Snapshot) -> None:
 
 def _add_claim(snapshot: Snapshot, pod: Object, name: str) -> None:
     """Add a placeholder PersistentVolumeClaim. It stays unbound for a pending Pod, which may be waiting for that claim."""
-    spec: Object = {"accessModes": MODES, "resources": {"requests": SIZE}, "storageClassName": ""}
+    spec: Object = {"accessModes": DEFAULT_ACCESS_MODES, "resources": {"requests": DEFAULT_SIZE}, "storageClassName": ""}
     metadata: Object = {}
     status: Object = {"phase": "Pending"}
     if "nodeName" in pod["spec"]:
         spec["volumeName"] = f"{namespace_of(pod)}.{name}"
         metadata["annotations"] = {"pv.kubernetes.io/bind-completed": "yes"}
-        status = {"phase": "Bound", "accessModes": MODES, "capacity": SIZE}
+        status = {"phase": "Bound", "accessModes": DEFAULT_ACCESS_MODES, "capacity": DEFAULT_SIZE}
     if any("ephemeral" in volume and name == f"{name_of(pod)}-{volume['name']}" for volume in pod["spec"]["volumes"]):
         metadata["ownerReferences"] = [{"apiVersion": "v1", "kind": "Pod", "name": name_of(pod), "uid": uid_of(pod), "controller": True}]
     snapshot.stand_in(CLAIMS, namespace_of(pod), name, metadata, spec=spec, status=status)
@@ -92,7 +98,7 @@ def _add_claim(snapshot: Snapshot, pod: Object, name: str) -> None:
 def _add_volume(snapshot: Snapshot, claim: Object) -> None:
     reference = {"apiVersion": "v1", "kind": claim["kind"], "namespace": namespace_of(claim), "name": name_of(claim), "uid": uid_of(claim)}
     spec = {name: claim["spec"][name] for name in ("accessModes", "storageClassName", "volumeMode") if name in claim["spec"]}
-    spec |= {"capacity": claim["status"].get("capacity", SIZE), "claimRef": reference, "hostPath": {"path": "/stand-in"}}
+    spec |= {"capacity": claim["status"].get("capacity", DEFAULT_SIZE), "claimRef": reference, "hostPath": {"path": "/stand-in"}}
     snapshot.stand_in(VOLUMES, "", claim["spec"]["volumeName"], spec=spec, status={"phase": "Bound"})
 
 

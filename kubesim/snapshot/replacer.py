@@ -1,4 +1,7 @@
-"""A stand-in for controllers that are not simulated: when one of their Pods is gone, a copy takes its place."""
+"""A generic controller for the Pods in a cluster dump whose real controller, such as an operator, is not simulated.
+
+When one of these Pods is deleted, ``PodReplacer`` creates a copy of it.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any
@@ -12,7 +15,7 @@ from kubesim.kubelet.adoption import ENDLESS
 from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
 
-# Set by the scheduler, by admission, or for controllers that are not simulated.
+# Spec fields that a copy must not have: they are set after creation or by admission, or need a controller that is not simulated.
 ASSIGNED = ("nodeName", "priority", "preemptionPolicy", "overhead", "ephemeralContainers", "readinessGates")
 
 
@@ -21,7 +24,9 @@ def template_from(pod: Object) -> Object:
     spec = {name: value for name, value in pod["spec"].items() if name not in ASSIGNED}
     for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
         spec[name] = unmerged(spec[name])
-    annotations = {**({} if spec.get("restartPolicy", "Always") == "Always" else ENDLESS), **pod["metadata"].get("annotations", {})}
+    # The run time of a run-to-completion Pod is unknown, so the ENDLESS annotation makes its copy run forever.
+    defaults = {} if spec.get("restartPolicy", "Always") == "Always" else ENDLESS
+    annotations = {**defaults, **pod["metadata"].get("annotations", {})}
     return {"metadata": {"labels": dict(labels_of(pod)), **({"annotations": annotations} if annotations else {})}, "spec": spec}
 
 
@@ -51,7 +56,7 @@ class PodReplacer(ControllerBase):
     def __init__(self, owners: Collection[str], absent: Collection[str]) -> None:
         self._owners = owners
         self._absent = absent
-        self._lost: dict[str, Object] = {}
+        self._deleted_pods: dict[str, Object] = {}
         self.watches: Mapping[str, Mapper] = {"pods": self._on_pod}
 
     @looks_at("metadata.deletionTimestamp")
@@ -59,24 +64,24 @@ class PodReplacer(ControllerBase):
         if old is None or (controller_of(old) or {}).get("uid") not in self._owners:
             return ()
         if not is_terminal(old) and not is_terminating(old) and (new is None or is_terminating(new)):
-            self._lost[key_of(old)] = old
+            self._deleted_pods[key_of(old)] = old
         return (key_of(old),)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Create the copy of a lost Pod."""
-        pod = self._lost.get(key)
+        """Create the copy of a deleted Pod."""
+        pod = self._deleted_pods.get(key)
         if pod is None or not self._has_owner(pod, view):
-            self._lost.pop(key, None)
+            self._deleted_pods.pop(key, None)
             return DONE
         prefix = pod["metadata"].get("generateName")
-        keeps_name = not prefix or name_of(pod).removeprefix(prefix).isdigit()
+        keeps_name = not prefix or name_of(pod).removeprefix(prefix).isdigit()  # a fixed name, or an ordinal as in a StatefulSet
         if keeps_name and view.get("pods", key) is not None:
             return DONE
         copy = {"kind": "Pod", "apiVersion": "v1", **template_from(pod)}
         copy["metadata"] |= {name: pod["metadata"][name] for name in ("name" if keeps_name else "generateName", "ownerReferences")}
 
         def done(outcome: object) -> Sequence[Intent]:
-            del self._lost[key]
+            del self._deleted_pods[key]
             return ()
 
         return Result([Burst([create("pods", namespace_of(pod), copy)], on_success=done, expected=("AlreadyExists", "NotFound"))])

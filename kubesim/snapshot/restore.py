@@ -1,4 +1,7 @@
-"""Start components on a snapshot: fill the store without admission or validation, and tell the controllers what to assume."""
+"""Start a simulated cluster from a ``Snapshot``: load its objects into etcd without admission or validation, and adapt the controllers.
+
+Objects in ``Snapshot.held`` keep their dumped state until a change affects them, because controllers skip their first reconcile.
+"""
 
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
@@ -22,8 +25,8 @@ from kubesim.snapshot.model import DEFINITIONS, Snapshot
 from kubesim.snapshot.replacer import PodReplacer
 from kubesim.types import Object
 
-# The controllers that create or delete Pods or volumes, or would overwrite what a cloud had set.
-HELD = frozenset(
+# The controllers that skip held objects: those that create or delete Pods or volumes, or would overwrite what a cloud provider has set.
+HOLDING_CONTROLLERS = frozenset(
     f"{name}-controller"
     for name in (
         "cronjob", "daemonset", "deployment", "horizontal-pod-autoscaler", "job", "namespace", "node-ipam", "pod-garbage-collector",
@@ -35,10 +38,10 @@ HELD = frozenset(
 def restored_store(
     snapshot: Snapshot, seed: int, start_ns: int, kinds: Iterable[Kind], *, shuffle_ties: bool = False, frozen: bool = False
 ) -> tuple[Kernel, LocalEtcd]:
-    """A kernel, and an etcd that has the snapshot's objects."""
+    """Return a new kernel (the simulation's event loop) and an etcd that contains the snapshot's objects."""
     kernel = Kernel(_kernel_seed(snapshot, seed), start_ns, shuffle_ties)
     etcd = LocalEtcd(kernel)
-    _fill(snapshot, etcd, kinds, frozen, start_ns)
+    _load_objects(snapshot, etcd, kinds, frozen, start_ns)
     return kernel, etcd
 
 
@@ -48,12 +51,13 @@ def _kernel_seed(snapshot: Snapshot, seed: int) -> int:
     return int.from_bytes(blake2b(f"{seed}/{uids}".encode(), digest_size=8).digest())
 
 
-def _fill(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bool, now_ns: int) -> None:
+def _load_objects(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bool, now_ns: int) -> None:
     """Load the objects into an empty store. A saved cluster keeps its resourceVersions; a dump's are renumbered."""
     registry = Registry(kinds)
     for definition in snapshot.all(DEFINITIONS):
         if name_of(definition) in snapshot.objects:
             registry.define(kind_of(definition))
+    # The arguments of record_of are key, value, create revision, mod revision, version, lease and sub-revision.
     records = [record_of(PORTS_KEY, {"ports": _node_ports(snapshot)}, 1, 1, 1, 0, 0)]
     leases: dict[int, int] = {}
     for name in sorted(snapshot.objects.keys() & registry.by_name.keys()):
@@ -62,19 +66,19 @@ def _fill(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bo
             revision = int(obj["metadata"]["resourceVersion"]) if snapshot.revision else len(records) + 1
             obj = {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
             key = resource.key_of(obj)
-            lease = _lease_of(obj, key, etcd, leases, now_ns) if name == EVENTS and snapshot.revision else 0
+            lease = _event_lease(obj, key, etcd, leases, now_ns) if name == EVENTS and snapshot.revision else 0
             records.append(record_of(key, freeze(obj) if frozen else obj, revision, revision, 1, lease, 0))
     records.sort(key=lambda record: record.mod_revision)
     revision = max(snapshot.revision, records[-1].mod_revision)
     etcd.store.load(records, revision, revision)
 
 
-def _lease_of(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, int], now_ns: int) -> int:
+def _event_lease(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, int], now_ns: int) -> int:
     """Return an etcd lease that expires an hour after the Event's last write. ``leases`` caches the granted ones by minute."""
     written = (event.get("series") or {}).get("lastObservedTime") or event.get("lastTimestamp") or event["metadata"]["creationTimestamp"]
     minutes = max(0, EVENT_TTL_SECONDS * SECOND + parse_time(written) - now_ns) // MINUTE + 1
     if minutes not in leases:
-        leases[minutes] = etcd.execute(("grant", 60 * minutes))
+        leases[minutes] = etcd.execute(("grant", 60 * minutes))  # the TTL is in seconds
     etcd.leases.by_id[leases[minutes]].keys.append(key)
     return leases[minutes]
 
@@ -89,9 +93,9 @@ def _node_ports(snapshot: Snapshot) -> dict[int, str]:
 
 
 def adapt_controllers(snapshot: Snapshot, controllers: Sequence[Controller]) -> list[Controller]:
-    """The controllers for a restored cluster."""
-    informed: list[Controller] = [GarbageCollector(snapshot.absent_owners), DisruptionController(snapshot.expected_pods)]
-    by_name = {each.name: each for each in informed}
+    """Return the controllers for a restored cluster, configured to cope with the owners that the snapshot lacks."""
+    replacements: list[Controller] = [GarbageCollector(snapshot.absent_owners), DisruptionController(snapshot.expected_pods)]
+    by_name = {each.name: each for each in replacements}
     adapted = [by_name.get(each.name, each) for each in controllers]
     return [*adapted, PodReplacer(snapshot.replaced_owners, snapshot.absent_owners)] if snapshot.replaced_owners else adapted
 
@@ -99,6 +103,6 @@ def adapt_controllers(snapshot: Snapshot, controllers: Sequence[Controller]) -> 
 def hold(snapshot: Snapshot, manager: ControllerManager) -> None:
     """Skip the first reconcile of held objects. Controllers are level-based, so they catch up at the first change that concerns one."""
     for worker in manager.workers:
-        if snapshot.held and worker.controller.name in HELD:
+        if snapshot.held and worker.controller.name in HOLDING_CONTROLLERS:
             objects = snapshot.objects.get(worker.controller.resource, {})
             worker.keep_only({key for key, obj in objects.items() if uid_of(obj) not in snapshot.held})

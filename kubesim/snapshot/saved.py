@@ -1,6 +1,7 @@
-"""The files that kubesim writes: a Kubernetes List in JSON, with a versioned header under the key ``kubesim``.
+"""Read and write kubesim's snapshot files: a Kubernetes List in JSON, with a versioned header under the key ``kubesim``.
 
-``kubesim snapshot`` writes dumps, and ``Cluster.save`` saved clusters. Every release must read every earlier format.
+There are two types: ``kubesim snapshot`` writes a dump of a real cluster, and ``Cluster.save`` writes a simulated cluster. Every release
+must be able to read every earlier format.
 """
 
 import gzip
@@ -19,28 +20,31 @@ from kubesim.version import VERSION
 
 FORMAT = 1
 DUMP, CLUSTER = "dump", "cluster"
-VALUES = ("now_ns", "revision", "service_cidr", "options", "unsaved_options", "expected_pods", "warnings")
-SETS = ("held", "absent_owners", "replaced_owners", "down_nodes")
+# The fields of ``Snapshot`` in the header of a saved cluster. Sets are written as sorted lists.
+VALUE_FIELDS = ("now_ns", "revision", "service_cidr", "options", "unsaved_options", "expected_pods", "warnings")
+SET_FIELDS = ("held", "absent_owners", "replaced_owners", "down_nodes")
 
 
 def write_cluster(path: str | Path, snapshot: Snapshot) -> None:
     """Write the snapshot of a simulated cluster. Raises SnapshotError."""
     objects = snapshot.all(*snapshot.objects)
     header = {"type": CLUSTER, "count": len(objects), "kinds": None if snapshot.kinds is None else sorted(snapshot.kinds)}
-    header |= {name: getattr(snapshot, name) for name in VALUES} | {name: sorted(getattr(snapshot, name)) for name in SETS}
+    header |= {name: getattr(snapshot, name) for name in VALUE_FIELDS}
+    header |= {name: sorted(getattr(snapshot, name)) for name in SET_FIELDS}
     write_list(path, objects, header)
 
 
 def write_list(path: str | Path, objects: Iterable[Object], header: Object) -> None:
-    """Write one object a line, with gzip if the name ends in .gz. An existing file is replaced only by a complete one.
+    """Write a List with one object per line, gzipped if the name ends in .gz. An existing file is replaced only once the new one is
+    complete.
 
-    ``header`` is written last, so ``objects`` may fill it in. Raises SnapshotError.
+    ``header`` is written last, so a generator passed as ``objects`` may still update it. Raises SnapshotError.
     """
-    place = Path(path).expanduser()
+    location = Path(path).expanduser()
     try:
         with (
-            replacing(place, is_private=True) as raw,
-            gzip.GzipFile("", "wb", 4, raw, 0) if place.suffix == ".gz" else nullcontext(raw) as file,
+            replacing(location, is_private=True) as raw,
+            gzip.GzipFile("", "wb", compresslevel=4, fileobj=raw, mtime=0) if location.suffix == ".gz" else nullcontext(raw) as file,
         ):
             file.write(b'{"apiVersion":"v1","kind":"List","items":[')
             for index, obj in enumerate(objects):
@@ -69,8 +73,8 @@ def _read_cluster(snapshot: Snapshot, header: Object) -> None:
     count = sum(map(len, snapshot.objects.values()))
     if count != header["count"]:
         raise SnapshotError(f"{snapshot.source}: {count} objects where {header['count']} were saved; expected the saved cluster alone")
-    for name in VALUES:
+    for name in VALUE_FIELDS:
         setattr(snapshot, name, header[name])
-    for name in SETS:
+    for name in SET_FIELDS:
         setattr(snapshot, name, set(header[name]))
     snapshot.kinds = None if header["kinds"] is None else set(header["kinds"])

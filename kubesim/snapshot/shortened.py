@@ -1,4 +1,4 @@
-"""Restore fields that a cleaned or shortened dump lacks, where they can be derived from the rest."""
+"""Restore fields that were stripped from a cluster dump, for example by a tool that cleans manifests, where they can be derived."""
 
 from kubesim.api.conditions import is_true, set_condition
 from kubesim.api.documents import value_at
@@ -10,6 +10,7 @@ from kubesim.snapshot.references import PRIORITIES
 from kubesim.types import Object
 
 JOB_LABEL = "batch.kubernetes.io/controller-uid"
+# The conditions of a served CustomResourceDefinition, as type -> (reason, message).
 ESTABLISHED = {
     "NamesAccepted": ("NoConflicts", "no conflicts found"),
     "Established": ("InitialNamesAccepted", "the initial names have been accepted"),
@@ -22,17 +23,17 @@ def fill_in(snapshot: Snapshot) -> None:
         if "qosClass" not in pod["status"] or "phase" not in pod["status"]:
             phase = "Running" if is_true(pod, "Ready") else "Pending"
             snapshot.put("pods", {**pod, "status": {"phase": phase, "qosClass": qos_class(pod["spec"]), **pod["status"]}})
-    _select_job_pods(snapshot)
+    _restore_job_selectors(snapshot)
     for priority in snapshot.all(PRIORITIES):
         snapshot.put(PRIORITIES, {**priority, "value": priority.get("value", 0)})
     for definition in snapshot.all(DEFINITIONS):
-        snapshot.put(DEFINITIONS, _established(definition))
+        snapshot.put(DEFINITIONS, _with_established_status(definition))
     for owner in snapshot.all(STATEFUL_SETS):
         if not all(value_at(claim, "metadata.name") for claim in owner["spec"].get("volumeClaimTemplates", ())):
             raise SnapshotError(f"{snapshot.source}: StatefulSet {key_of(owner)}: a volumeClaimTemplate has no metadata.name")
 
 
-def _select_job_pods(snapshot: Snapshot) -> None:
+def _restore_job_selectors(snapshot: Snapshot) -> None:
     """Restore the selectors of Jobs. The apiserver generates them, so tools that clean manifests remove them."""
     jobs = {uid_of(job): job for job in snapshot.all(JOBS) if "selector" not in job["spec"]}
     for uid, job in jobs.items():
@@ -43,7 +44,7 @@ def _select_job_pods(snapshot: Snapshot) -> None:
             snapshot.put("pods", with_labels(pod, {JOB_LABEL: uid}))
 
 
-def _established(definition: Object) -> Object:
+def _with_established_status(definition: Object) -> Object:
     """A CustomResourceDefinition with the status that the apiserver would give it, so that its kind is served from the start."""
     status, spec = definition.get("status", {}), definition["spec"]
     stored = [each["name"] for each in spec["versions"] if each.get("storage")]
@@ -55,5 +56,5 @@ def _established(definition: Object) -> Object:
     for type_, (reason, message) in ESTABLISHED.items():
         condition = {"type": type_, "status": "True", "reason": reason, "message": message}
         conditions = set_condition(conditions, condition, definition["metadata"]["creationTimestamp"])
-    own = {"conditions": conditions, "acceptedNames": spec["names"], "storedVersions": status.get("storedVersions") or stored}
-    return {**definition, "status": status | own}
+    new_status = {"conditions": conditions, "acceptedNames": spec["names"], "storedVersions": status.get("storedVersions") or stored}
+    return {**definition, "status": status | new_status}

@@ -1,4 +1,7 @@
-"""Learn from a dump where its storage drivers put volumes, and how much space they have."""
+"""Infer the topology and total capacity of the storage drivers in a cluster dump.
+
+The results are stored as annotations, from which the simulated CSI drivers decide where new volumes can be provisioned.
+"""
 
 from collections import Counter, defaultdict
 
@@ -16,7 +19,8 @@ from kubesim.types import Object
 def learn_storage(snapshot: Snapshot) -> None:
     """Annotate StorageClasses with their topology, and CSIStorageCapacities with their size."""
     _learn_topology(snapshot)
-    usage, capacities = Usage(), [each for each in snapshot.all(CAPACITIES) if "capacity" in each]
+    usage = Usage()  # the space that existing volumes occupy
+    capacities = [each for each in snapshot.all(CAPACITIES) if "capacity" in each]
     for volume in snapshot.all(VOLUMES):
         usage.note(volume, name_of(volume))
     drivers = {name_of(each): each["provisioner"] for each in snapshot.all(CLASSES)}
@@ -35,20 +39,25 @@ def _learn_topology(snapshot: Snapshot) -> None:
 
     Volumes are the better source, because a zonal driver may have a regional class.
     """
-    values = Counter(key for key, _ in {pair for node in snapshot.all("nodes") for pair in labels_of(node).items()})
-    registered, seen = defaultdict[str, set[str]](set), defaultdict(list)
+    # The number of distinct values of each node label. The finest topology key is chosen by it.
+    value_counts = Counter(key for key, _ in {pair for node in snapshot.all("nodes") for pair in labels_of(node).items()})
+    keys_by_driver = defaultdict[str, set[str]](set)
+    volumes_by_class = defaultdict(list)
     for entry in (entry for each in snapshot.all(CSI_NODES) for entry in value_at(each, "spec.drivers") or ()):
-        registered[entry["name"]].update(entry.get("topologyKeys") or ())
+        keys_by_driver[entry["name"]].update(entry.get("topologyKeys") or ())
     for volume in snapshot.all(VOLUMES):
         if PROVISIONED_BY in annotations_of(volume) or "csi" in volume["spec"]:
-            seen[volume["spec"].get("storageClassName")].append(volume)
+            volumes_by_class[volume["spec"].get("storageClassName")].append(volume)
     unknown = []
     for each in snapshot.all(CLASSES):
-        volumes, driver = seen[name_of(each)], each["provisioner"]
-        keys = {key for volume in volumes for key in affinity_keys(volume)} if volumes else registered.get(driver) or _allowed_keys(each)
+        volumes, driver = volumes_by_class[name_of(each)], each["provisioner"]
+        if volumes:
+            keys = {key for volume in volumes for key in affinity_keys(volume)}
+        else:
+            keys = keys_by_driver.get(driver) or _allowed_keys(each)
         if keys or volumes:
-            snapshot.put(CLASSES, with_annotations(each, {TOPOLOGY_KEY: finest_key(keys & values.keys(), values)}))
-        elif driver not in registered and driver != NO_PROVISIONER:
+            snapshot.put(CLASSES, with_annotations(each, {TOPOLOGY_KEY: finest_key(keys & value_counts.keys(), value_counts)}))
+        elif driver not in keys_by_driver and driver != NO_PROVISIONER:
             unknown.append(name_of(each))
     snapshot.warn("neither CSINodes nor volumes show the topology of StorageClasses, so every node can use their new volumes", unknown)
 

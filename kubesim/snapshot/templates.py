@@ -1,4 +1,7 @@
-"""Keep the controllers from seeing a change in the Pod templates of a dump, which would start a rollout."""
+"""Adjust the Pod templates in a cluster dump, so that the simulated controllers do not start spurious rollouts.
+
+Redaction, newer defaults or missing ControllerRevisions could otherwise make a workload look as if its template had changed.
+"""
 
 from collections import defaultdict
 
@@ -20,7 +23,7 @@ def align(snapshot: Snapshot, pods: PodsByOwner, hold: bool) -> None:
     _mark_old_replica_sets(snapshot)
     _align_revisions(snapshot, pods)
     for job in snapshot.all(JOBS) if hold else ():
-        if job.get("status", {}).get("active"):  # a replacement that ends in seconds would make a drain look easy
+        if job.get("status", {}).get("active"):  # replacement Pods must run forever; if they ended in seconds, a drain would look too easy
             template = {"metadata": {}, **job["spec"]["template"]}
             snapshot.put(JOBS, with_field(job, TEMPLATE, with_annotations(template, {**ENDLESS, **annotations_of(template)})))
 
@@ -48,19 +51,23 @@ def _mark_old_replica_sets(snapshot: Snapshot) -> None:
 
 def _align_revisions(snapshot: Snapshot, pods: PodsByOwner) -> None:
     """Copy each StatefulSet's and DaemonSet's template into its newest ControllerRevision, which may have older defaults."""
-    revisions, rebuilt = _by_owner(snapshot.all(REVISIONS)), []
+    revisions = _by_owner(snapshot.all(REVISIONS))
+    rebuilt = []
     for owner in snapshot.all(DAEMON_SETS, STATEFUL_SETS):
-        own, status = by_revision(revisions[uid_of(owner)]), owner.get("status", {})
-        if own:
+        history = by_revision(revisions[uid_of(owner)])
+        status = owner.get("status", {})
+        if history:
             if status.get("observedGeneration", 0) >= owner["metadata"].get("generation", 0):
-                snapshot.put(REVISIONS, {**own[-1], "data": patch_of(owner)})
+                snapshot.put(REVISIONS, {**history[-1], "data": patch_of(owner)})
             continue
-        newest = [labels_of(pod).get(POD_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
-        hashes = [status.get("currentRevision"), status["updateRevision"]] if "updateRevision" in status else newest
+        # The dump has no revisions for this owner, so rebuild those that its status or its newest Pod names.
+        newest_pod_hashes = [labels_of(pod).get(POD_LABEL) for pod in pods.get(uid_of(owner), [])[-1:]]
+        hashes = [status.get("currentRevision"), status["updateRevision"]] if "updateRevision" in status else newest_pod_hashes
         for hash_ in filter(None, dict.fromkeys(hashes)):
-            made = new_revision(owner, next_number(own), None)
+            rebuilt_revision = new_revision(owner, next_number(history), None)
             name = hash_ if owner["kind"] == "StatefulSet" else f"{name_of(owner)}-{hash_}"
-            metadata = {**made["metadata"], "name": name, "labels": {**labels_of(made), POD_LABEL: hash_}}
-            own.append(snapshot.stand_in(REVISIONS, namespace_of(owner), name, metadata, data=made["data"], revision=made["revision"]))
+            metadata = {**rebuilt_revision["metadata"], "name": name, "labels": {**labels_of(rebuilt_revision), POD_LABEL: hash_}}
+            data, number = rebuilt_revision["data"], rebuilt_revision["revision"]
+            history.append(snapshot.stand_in(REVISIONS, namespace_of(owner), name, metadata, data=data, revision=number))
             rebuilt.append(key_of(owner))
     snapshot.warn("absent ControllerRevisions are rebuilt from the present templates", rebuilt)

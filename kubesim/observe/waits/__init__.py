@@ -1,6 +1,6 @@
-"""List whatever does not run, with its cause: Pods, workloads, claims and Services.
+"""``Cluster.waits``: list the Pods, workloads, PersistentVolumeClaims and Services that are not running or ready, each with the cause.
 
-Pods of one owner that wait for the same thing are one entry with a count.
+Pods that have the same owner and wait for the same reason are merged into one entry with a count.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -41,25 +41,25 @@ def waits(
         controllers: The names of the controllers that run.
         drivers: The volume types beyond ``LOCAL_VOLUMES`` that nodes can mount.
         schedulers: The names of the scheduler's profiles; empty if they are not known.
-        on_nodes: What only the kubelets know, as (``namespace/name`` of a Pod, message).
+        on_nodes: Reasons that the kubelets report and the API does not show, as (``namespace/name`` of a Pod, message).
         rejections: Why a kubelet last rejected a Pod, by its controller (``StatefulSet default/db``).
     """
-    result = list(_without_controller(objects, kinds, controllers))
+    result = list(_disabled_controller_waits(objects, kinds, controllers))
     if "persistentvolumeclaims" in kinds:
-        result.extend(_claims(objects, controllers))
-    idle = [resource for resource, controller in CONTROLLERS.items() if controller not in controllers]
+        result.extend(_claim_waits(objects, controllers))
+    disabled = [resource for resource, controller in CONTROLLERS.items() if controller not in controllers]
     messages: dict[str, str] = {}
     for pod, message in on_nodes:
         messages[pod] = f"{messages[pod]}; {message}" if pod in messages else f"its kubelet: {message}"
-    of_pods, failures = pod_waits(objects, drivers, schedulers, messages)
+    waiting_pods, failures = pod_waits(objects, drivers, schedulers, messages)
     failures = {**(rejections or {}), **failures}
-    result.extend(of_pods)
-    result.extend(Workloads(objects, failures).waits({name: kind for name, kind in kinds.items() if name not in idle}))
-    result.extend(_services(objects))
+    result.extend(waiting_pods)
+    result.extend(Workloads(objects, failures).waits({name: kind for name, kind in kinds.items() if name not in disabled}))
+    result.extend(_service_waits(objects))
     return result
 
 
-def _without_controller(objects: Lister, kinds: Mapping[str, str], controllers: Collection[str]) -> Iterable[Wait]:
+def _disabled_controller_waits(objects: Lister, kinds: Mapping[str, str], controllers: Collection[str]) -> Iterable[Wait]:
     for resource, controller in CONTROLLERS.items():
         if controller in controllers or resource not in kinds:
             continue
@@ -67,7 +67,7 @@ def _without_controller(objects: Lister, kinds: Mapping[str, str], controllers: 
             yield Wait(name_of(kinds[resource], obj), f"the {controller}, which is switched off")
 
 
-def _claims(objects: Lister, controllers: Collection[str]) -> Iterable[Wait]:
+def _claim_waits(objects: Lister, controllers: Collection[str]) -> Iterable[Wait]:
     classes = {each["metadata"]["name"]: each for each in objects("storageclasses.storage.k8s.io")}
     for claim in objects("persistentvolumeclaims"):
         if (claim.get("status") or {}).get("phase") == "Bound":
@@ -89,7 +89,7 @@ def _has_node(claim: Object) -> bool:
     return "volume.kubernetes.io/selected-node" in (claim["metadata"].get("annotations") or ())
 
 
-def _services(objects: Lister) -> Iterable[Wait]:
+def _service_waits(objects: Lister) -> Iterable[Wait]:
     endpoints = endpoint_counts(objects)
     for service in objects("services"):
         spec = service["spec"]
@@ -105,12 +105,12 @@ def _services(objects: Lister) -> Iterable[Wait]:
 def endpoint_counts(objects: Lister) -> dict[tuple[str, str], int]:
     """The number of ready addresses of each Service, by (namespace, name), from its EndpointSlices."""
     addresses: dict[tuple[str, str], set[str]] = {}
-    for piece in objects("endpointslices.discovery.k8s.io"):
-        service = (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name")
+    for endpoint_slice in objects("endpointslices.discovery.k8s.io"):
+        service = (endpoint_slice["metadata"].get("labels") or {}).get("kubernetes.io/service-name")
         if service is None:
             continue
-        found = addresses.setdefault((piece["metadata"]["namespace"], service), set())
-        for endpoint in piece.get("endpoints") or ():
+        found = addresses.setdefault((endpoint_slice["metadata"]["namespace"], service), set())
+        for endpoint in endpoint_slice.get("endpoints") or ():
             if (endpoint.get("conditions") or {}).get("ready", True):
                 found.update(endpoint.get("addresses") or ())
     return {key: len(found) for key, found in addresses.items()}

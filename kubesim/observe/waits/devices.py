@@ -1,4 +1,8 @@
-"""Why a Pod gets no devices. The scheduler has one message for every cause, so the devices are narrowed down here step by step."""
+"""Explain why the ResourceClaims of a pending Pod cannot be allocated (Dynamic Resource Allocation), for ``Cluster.waits``.
+
+The scheduler reports the same message for every cause. This module applies its device filters one at a time, and names the first that
+leaves too few devices.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
@@ -22,8 +26,8 @@ from kubesim.scheduler.plugins.devices import (
 from kubesim.types import Object
 
 NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."
-NOT_TOGETHER = "Each request has enough free devices, but no node that suits the Pod meets all requests, constraints and counters."
-Objection = Callable[[Device], str]  # why a device is unsuitable, or ""
+NO_NODE_FITS_ALL = "Each request has enough free devices, but no node that suits the Pod meets all requests, constraints and counters."
+DeviceFilter = Callable[[Device], str]  # returns why a device is unsuitable, or "" if it passes
 
 
 class DeviceCauses:
@@ -31,42 +35,45 @@ class DeviceCauses:
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
-        self._causes: dict[str, str] = {}
+        self._causes: dict[str, str] = {}  # cached by the repr of the claims' device requests
         self._unusable: dict[str, str] = {}  # pool -> why it is unusable, or ""
 
     def of(self, pod: Object) -> str:
-        """Return the cause, in sentences that are equal for the Pods of one template."""
+        """Return the cause. It names no Pod or claim, so that the Pods of one template get the same text and can be grouped."""
         entries = (*pod["spec"].get("resourceClaims", ()), *pod["status"].get("resourceClaimStatuses", ()))
         claims = (self._claims.get(f"{pod['metadata']['namespace']}/{each.get('resourceClaimName')}") for each in entries)
         specs = [claim["spec"].get("devices", {}) for claim in claims if claim and not claim.get("status", {}).get("allocation")]
         key = repr(specs)
         if key not in self._causes:
             shortages = (self._shortage(request) for spec in specs for request in spec.get("requests", ()))
-            self._causes[key] = next(filter(None, shortages), NOT_TOGETHER) if self._devices else NO_SLICES
+            self._causes[key] = next(filter(None, shortages), NO_NODE_FITS_ALL) if self._devices else NO_SLICES
         return self._causes[key]
 
     def _shortage(self, request: Object) -> str:
         """Why the whole cluster has too few devices for a request, or ""."""
-        ways = {f"{request['name']}/{each['name']}": each for each in request.get("firstAvailable", ())}
-        causes = {name: self._narrow(body) for name, body in (ways or {request["name"]: request.get("exactly", {})}).items()}
+        alternatives = {f"{request['name']}/{each['name']}": each for each in request.get("firstAvailable", ())}
+        if not alternatives:
+            alternatives = {request["name"]: request.get("exactly", {})}
+        causes = {name: self._explain_request(body) for name, body in alternatives.items()}
         return " ".join(f'Request "{name}": {cause}.' for name, cause in causes.items()) if all(causes.values()) else ""
 
-    def _narrow(self, body: Object) -> str:
+    def _explain_request(self, body: Object) -> str:
+        """Return the first reason why too few devices suit ``body``, an exact request or a subrequest, or ""."""
         name, count = body.get("deviceClassName"), body.get("count") or 1
         of_class = _matching(self._devices, self._classes.get(name, {}).get("spec", {}))
         if not of_class:
             return f'no device is of the class "{name}"'
-        left = matching = _matching(of_class, body)
+        remaining = matching = _matching(of_class, body)
         if len(matching) < count:
             return f'{len(matching):,} of the {len(of_class):,} devices of the class "{name}" match, and it needs {count}'
-        for objection in self._objections(body):
-            reasons = [objection(device) for device in left]
-            left = [device for device, reason in zip(left, reasons) if not reason]
-            if len(left) < count:
-                return f"{len(left):,} of {len(matching):,} matching devices can be had, because {next(filter(None, reasons))}"
+        for device_filter in self._filters(body):
+            reasons = [device_filter(device) for device in remaining]
+            remaining = [device for device, reason in zip(remaining, reasons) if not reason]
+            if len(remaining) < count:
+                return f"{len(remaining):,} of {len(matching):,} matching devices can be had, because {next(filter(None, reasons))}"
         return ""
 
-    def _objections(self, body: Object) -> Iterator[Objection]:
+    def _filters(self, body: Object) -> Iterator[DeviceFilter]:
         yield self._missing_node
         yield lambda device: self._unusable[f"{device.driver}/{device.pool}"]
         yield lambda device: "" if consumed(device, body) is not None else "they lack the capacity that it asks for"
@@ -80,7 +87,7 @@ class DeviceCauses:
     def _is_free(self, device: Device, body: Object) -> bool:
         if is_shared(device):
             return fits(device, consumed(device, body) or {}, self._in_use.shares.get(device.id, ()))
-        return device.id not in self._whole
+        return device.id not in self._exclusively_allocated
 
     @cached_property
     def _devices(self) -> list[Device]:
@@ -111,7 +118,7 @@ class DeviceCauses:
         return devices_in_use(self._claims.values())
 
     @cached_property
-    def _whole(self) -> set[str]:
+    def _exclusively_allocated(self) -> set[str]:
         return set(self._in_use.whole)
 
 
@@ -120,7 +127,7 @@ def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:
     if len(specs) != expected:
         return f"the pool {pool} has resourceSliceCount {expected}, and the cluster has {len(specs)} of its slices"
     mistake = pool_mistake(specs)
-    return mistake and f"the pool {pool} is invalid: {mistake}"
+    return f"the pool {pool} is invalid: {mistake}" if mistake else ""
 
 
 def _matching(devices: list[Device], body: Object) -> list[Device]:

@@ -1,4 +1,4 @@
-"""Explains why Pods are not running. Each reason is a phrase that completes "waits for ..."."""
+"""Explain why Pods are not running, for ``Cluster.waits``. Each reason is a phrase that completes the sentence "The Pod waits for ..."."""
 
 import re
 from collections import Counter
@@ -29,24 +29,25 @@ def pod_waits(
     """
     counts: Counter[tuple[str, str]] = Counter()
     failures: dict[str, str] = {}
-    owners, claims = _Owners(objects), _Claims(objects)
+    owners, claims = _OwnerFinder(objects), _ClaimExplainer(objects)
     for pod in objects("pods"):
         if reason := pod_reason(pod, drivers):
             metadata, scheduler = pod["metadata"], pod["spec"].get("schedulerName")
             if schedulers and scheduler not in schedulers and not pod["spec"].get("nodeName"):
                 reason = f'the scheduler "{scheduler}", which does not run in this cluster; add a profile of that name'
             elif pod["spec"].get("resourceClaims"):
-                reason = claims.explained(pod, reason)
-            counts[owners.of(pod), on_nodes.get(f"{metadata['namespace']}/{metadata['name']}", reason)] += 1
+                reason = claims.extend_reason(pod, reason)
+            reason = on_nodes.get(f"{metadata['namespace']}/{metadata['name']}", reason)
+            counts[owners.of(pod), reason] += 1
         elif (status := pod["status"]).get("phase") == "Failed":
             if controller_of(pod) is None:
-                counts[name_of("Pod", pod), f"nothing more, it has failed: {_failure(status)}"] += 1
+                counts[name_of("Pod", pod), f"nothing more, it has failed: {_failure_message(status)}"] += 1
             else:
-                failures[owners.of(pod)] = _failure(status)
+                failures[owners.of(pod)] = _failure_message(status)
     return [Wait(owner, reason, count) for (owner, reason), count in counts.items()], failures
 
 
-def _failure(status: Object) -> str:
+def _failure_message(status: Object) -> str:
     if status.get("reason"):
         return f"{status['reason']} ({status.get('message', '')})"
     for container in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
@@ -56,17 +57,18 @@ def _failure(status: Object) -> str:
     return "no reason is given"
 
 
-class _Claims:
+class _ClaimExplainer:
     """Extends the reason why a Pod is waiting with the cause of its missing or unallocated ResourceClaims."""
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
 
-    def explained(self, pod: Object, reason: str) -> str:
+    def extend_reason(self, pod: Object, reason: str) -> str:
         if "cannot allocate all claims" in reason or "invalid resource pools" in reason:
             return f"{reason} {self._devices.of(pod)}"
-        refusal = reason.startswith(NEEDS_CLAIMS) and not pod["status"].get("resourceClaimStatuses") and self._refusals.get(uid_of(pod))
-        return f"{reason}; creating it fails: {refusal}" if refusal else reason
+        awaits_claim = reason.startswith(NEEDS_CLAIMS) and not pod["status"].get("resourceClaimStatuses")
+        error = self._creation_errors.get(uid_of(pod)) if awaits_claim else None
+        return f"{reason}; creating it fails: {error}" if error else reason
 
     @cached_property
     def _devices(self) -> "DeviceCauses":
@@ -75,19 +77,19 @@ class _Claims:
         return DeviceCauses(self._objects)
 
     @cached_property
-    def _refusals(self) -> dict[str, str]:
+    def _creation_errors(self) -> dict[str, str]:
         """The latest claim creation error by Pod uid, with the claim's name stripped. O(Events)."""
         events = [event for event in self._objects("events") if event.get("reason") == "FailedResourceClaimCreation"]
         events.sort(key=lambda event: event.get("lastTimestamp") or "")
         return {event["involvedObject"].get("uid", ""): _CLAIM_NAME.sub("", event.get("message", "")) for event in events}
 
 
-class _Owners:
+class _OwnerFinder:
     """Finds the workload of a Pod: its Deployment, else its controller, else the Pod itself."""
 
     def __init__(self, objects: Lister) -> None:
         self._objects = objects
-        self._parents: dict[tuple[str, str], str] | None = None
+        self._parents: dict[tuple[str, str], str] | None = None  # (namespace, name) of a ReplicaSet -> its Deployment
 
     def of(self, pod: Object) -> str:
         reference = controller_of(pod)
@@ -117,20 +119,20 @@ def pod_reason(pod: Object, drivers: Collection[str] = ()) -> str:
     if phase in ("Succeeded", "Failed"):
         return ""
     if not pod["spec"].get("nodeName"):
-        return _unscheduled(pod, status)
+        return _unscheduled_reason(pod, status)
     if phase == "Pending":
         for volume in pod["spec"].get("volumes") or ():
             source = next((key for key in volume if key != "name"), "")
             if source and source not in LOCAL_VOLUMES and source not in drivers:
                 claim = f' "{volume[source].get("claimName")}"' if source == "persistentVolumeClaim" else ""
                 return f'its volume "{volume["name"]}": no node has a driver for {source}{claim}'
-    ready = _ready(status)
+    ready = _ready_condition(status)
     if phase == "Running" and ready is not None and ready["status"] == "True":
         return ""  # the common case
-    return _containers(status, phase, ready)
+    return _container_reason(status, phase, ready)
 
 
-def _unscheduled(pod: Object, status: Object) -> str:
+def _unscheduled_reason(pod: Object, status: Object) -> str:
     if pod["spec"].get("schedulingGates"):
         gates = ", ".join(gate["name"] for gate in pod["spec"]["schedulingGates"])
         return f"its scheduling gates to be removed: {gates}"
@@ -150,14 +152,14 @@ def _claim_source(claim: Object) -> str:
     return f'a claim from ResourceClaimTemplate "{template}"' if template else f'ResourceClaim "{claim.get("resourceClaimName")}"'
 
 
-def _ready(status: Object) -> Object | None:
+def _ready_condition(status: Object) -> Object | None:
     for condition in status.get("conditions") or ():
         if condition["type"] == "Ready":
             return condition
     return None
 
 
-def _containers(status: Object, phase: str, ready: Object | None) -> str:
+def _container_reason(status: Object, phase: str, ready: Object | None) -> str:
     for container in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
         waiting = (container.get("state") or {}).get("waiting")
         if waiting:

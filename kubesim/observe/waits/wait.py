@@ -1,4 +1,4 @@
-"""One entry of the list of what does not run."""
+"""``Wait``, one entry of ``Cluster.waits()``: an object that is not running or ready, and what it waits for."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -28,12 +28,12 @@ class Wait:
         return f"{self.object} waits for {self.waits_for}"
 
     def as_dict(self) -> Object:
-        """For JSON."""
+        """Return the entry as a JSON-serialisable dict."""
         return {"object": self.object, "waits_for": self.waits_for, "count": self.count}
 
 
 def name_of(kind: str, obj: Object) -> str:
-    """``Pod default/web``."""
+    """Return an object's display name, such as ``Pod default/web``."""
     metadata = obj["metadata"]
     namespace = metadata.get("namespace")
     return f"{kind} {namespace}/{metadata['name']}" if namespace else f"{kind} {metadata['name']}"

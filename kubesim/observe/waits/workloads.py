@@ -1,4 +1,7 @@
-"""Why a workload lacks Pods, has failed, or never finishes."""
+"""Explain why a workload lacks Pods, has failed or never finishes, for ``Cluster.waits``.
+
+Each explanation is a phrase that completes the sentence "The workload waits for ...", or "" if nothing is wrong.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -42,7 +45,9 @@ class Workloads:
         if status.get("updatedReplicas", 0) < spec.get("replicas", 1):
             if spec.get("paused"):
                 return "being resumed: it is paused"
-            if status.get("availableReplicas", 0) >= spec.get("replicas", 1) and (cause := self._cause(obj, True)):
+            is_available = status.get("availableReplicas", 0) >= spec.get("replicas", 1)
+            cause = self._error_clause(obj, lacks_pods=True) if is_available else ""
+            if cause:
                 return f"its rollout to go on{cause}"
         return self._replicated(obj, spec, status)
 
@@ -55,27 +60,27 @@ class Workloads:
     def _daemon_set(self, obj: Object, spec: Object, status: Object) -> str:
         wanted = status.get("desiredNumberScheduled", 0)
         if not wanted:
-            return f"a node that matches its nodeSelector, affinity and tolerations{self._cause(obj, True)}"
+            return f"a node that matches its nodeSelector, affinity and tolerations{self._error_clause(obj, lacks_pods=True)}"
         return self._shortfall(obj, wanted, status.get("currentNumberScheduled", 0), status.get("numberAvailable", 0))
 
     def _job(self, obj: Object, spec: Object, status: Object) -> str:
         if is_true(obj, "Complete"):
             return ""
         if is_true(obj, "Failed"):
-            return f"nothing more, it has failed: {_message(obj, 'Failed')}{self._cause(obj, False)}"
+            return f"nothing more, it has failed: {_message(obj, 'Failed')}{self._error_clause(obj, lacks_pods=False)}"
         if spec.get("suspend"):
             return "being resumed: it is suspended"
         if spec.get("managedBy") not in (None, "kubernetes.io/job-controller"):
             return f'the controller "{spec["managedBy"]}", which does not run in this cluster'
-        cause = self._cause(obj, True) if status.get("active", 0) < spec.get("parallelism", 1) else ""
-        return cause and f"its Pods{cause}"
+        cause = self._error_clause(obj, lacks_pods=True) if status.get("active", 0) < spec.get("parallelism", 1) else ""
+        return f"its Pods{cause}" if cause else ""
 
     def _shortfall(self, obj: Object, wanted: int, created: int, available: int) -> str:
         if available >= wanted:
             return ""
-        return f"{wanted - available} more of its {wanted} Pods to be available{self._cause(obj, created < wanted)}"
+        return f"{wanted - available} more of its {wanted} Pods to be available{self._error_clause(obj, created < wanted)}"
 
-    def _cause(self, obj: Object, lacks_pods: bool) -> str:
+    def _error_clause(self, obj: Object, lacks_pods: bool) -> str:
         """Return a clause with the apiserver's or a kubelet's error for the workload's Pods, or ""."""
         refusal = _message(obj, "ReplicaFailure")
         if lacks_pods and obj["kind"] in ("StatefulSet", "DaemonSet", "Job"):  # these have no such condition
@@ -108,4 +113,4 @@ def _autoscaler(obj: Object, spec: Object, status: Object) -> str:
     if message := _message(obj, "AbleToScale", "False"):
         return f"its target: {message}"
     message = _message(obj, "ScalingActive", "False")
-    return message and f"metrics: {message}"
+    return f"metrics: {message}" if message else ""
