@@ -1,4 +1,7 @@
-"""Warnings about pools: what was assumed about them, and what in them cannot work."""
+"""Warnings about an autoscaler's pools (the configured types of machine): what was assumed, and which settings cannot work.
+
+An offering is a pool in one zone with one capacity type (spot or on-demand).
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -18,14 +21,14 @@ from kubesim.workload.pools import Pool
 
 
 def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions, cloud: Cloud, nodes: Sequence[Object]) -> Iterator[str]:
-    """Those that are known at the start."""
+    """Yield the warnings that follow from the pools, the options and the existing nodes when the autoscaler starts."""
     offerings = {name_of(node): cloud.offering_of(node) for node in nodes if not is_control_plane(node)}
     sizes = Counter(each.pool.name for each in offerings.values() if each)
     if not pools:
         assumed = "any size from 0 and a provision_time of 2m" + ("" if cloud.has_prices else "; no cost is known without prices")
         yield f"none are given, so those of the nodes are used ({some(list(sizes))}), with {assumed}"
-    if outside := [name for name, offering in offerings.items() if offering is None]:
-        yield f"{len(outside):,} of {len(offerings):,} worker nodes belong to no pool, such as {outside[0]}"
+    if unpooled := [name for name, offering in offerings.items() if offering is None]:
+        yield f"{len(unpooled):,} of {len(offerings):,} worker nodes belong to no pool, such as {unpooled[0]}"
     if isinstance(options, CaOptions) and (names := [pool.name for pool in pools if pool.spot_price is not None]):
         yield f"{some(names)}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
     if not isinstance(options, CaOptions) and (names := [pool.name for pool in pools if pool.min]):
@@ -44,17 +47,17 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
             yield f"{pool.name} can never grow: its provision_time exceeds max-node-provision-time ({limit})"
 
 
-def useless_warnings(view: View, cloud: Cloud) -> Iterator[str]:
-    """The pools whose fresh nodes have no room for any Pod; or a pool's offerings, if others of them have room."""
-    reasons = {offering: _why_useless(view, offering.template) for offering in cloud.offerings}
-    useful = {offering.pool.name for offering, reason in reasons.items() if not reason}
+def unusable_pool_warnings(view: View, cloud: Cloud) -> Iterator[str]:
+    """Yield a warning for each offering whose new nodes can run no Pod. It names only the pool if that is true of all its offerings."""
+    reasons = {offering: _why_unusable(view, offering.template) for offering in cloud.offerings}
+    usable_pools = {offering.pool.name for offering, reason in reasons.items() if not reason}
     for offering, reason in reasons.items():
         if reason:
-            yield f"{offering if offering.pool.name in useful else offering.pool.name} can never hold a Pod: {reason}"
+            yield f"{offering if offering.pool.name in usable_pools else offering.pool.name} can never hold a Pod: {reason}"
 
 
-def _why_useless(view: View, template: NodeTemplate) -> str:
-    """Why a fresh node has no room for any Pod; "" if it has."""
+def _why_unusable(view: View, template: NodeTemplate) -> str:
+    """Return why a new node has no resources left for any Pod, or "" if it has some."""
     allocatable, free = node_amounts(template.node["status"]["allocatable"]), view.daemons.free_on(template)
     for name in ("cpu", "memory", "pods"):
         if free.get(name, 0) <= 0:
@@ -63,6 +66,6 @@ def _why_useless(view: View, template: NodeTemplate) -> str:
 
 
 def is_too_large(view: View, cloud: Cloud, pod: Pod) -> bool:
-    """Whether a Pod requests more than a fresh node of any pool has left."""
-    rooms = (view.daemons.free_on(offering.template) for offering in cloud.offerings)
-    return all(any(amount > free.get(name, 0) for name, amount in pod.facts.requests.real.items()) for free in rooms)
+    """Return whether a Pod requests more than a new node of any pool has left after its DaemonSet Pods."""
+    free_by_offering = (view.daemons.free_on(offering.template) for offering in cloud.offerings)
+    return all(any(amount > free.get(name, 0) for name, amount in pod.facts.requests.real.items()) for free in free_by_offering)

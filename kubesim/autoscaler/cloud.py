@@ -1,4 +1,8 @@
-"""The simulated cloud: what can be launched where, at what price, how soon, and what is sold out."""
+"""The simulated cloud from which the autoscalers launch nodes: what is available where, at what price, and what is sold out.
+
+A pool is a type of machine, configured by the user or inferred from the existing nodes. The cloud has an ``Offering`` for each pool, zone
+and capacity type (spot or on-demand).
+"""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -15,7 +19,7 @@ from kubesim.workload.nodes import from_template
 from kubesim.workload.pools import ON_DEMAND, SPOT, Pool
 
 CAPACITY_TYPE = "karpenter.sh/capacity-type"
-SPOT_LABELS = {
+SPOT_LABELS = {  # each provider's label, with its (spot, on-demand) values
     CAPACITY_TYPE: (SPOT, ON_DEMAND),
     "eks.amazonaws.com/capacityType": ("SPOT", "ON_DEMAND"),
     "cloud.google.com/gke-spot": ("true", "false"),
@@ -26,18 +30,18 @@ SPOT_LABELS = {
 
 @dataclass(eq=False)
 class Offering:
-    """Nodes of one pool in one zone, as one capacity type. ``price`` is per node and hour."""
+    """The nodes that one pool offers in one zone with one capacity type. ``price`` is per node and hour."""
 
     pool: Pool
     zone: str
     capacity_type: str
     price: float
     template: NodeTemplate
-    stock_outs: int = 0  # active faults
+    stock_outs: int = 0  # the number of active faults that make it sold out
 
     @property
     def provision_time_ns(self) -> int:
-        """From the request to a ready node."""
+        """The time from the launch request until the node is ready."""
         return self.pool.provision_time_ns
 
     def __str__(self) -> str:
@@ -46,9 +50,12 @@ class Offering:
 
 @dataclass
 class Cloud:
-    """The offerings. Without ``has_prices`` the prices only rank the offerings, and no cost is reported.
+    """All offerings that an autoscaler can launch.
 
-    ``pool_name`` names the pool of a node, where the pools were inferred from the nodes.
+    Attributes:
+        has_prices: If False, the prices are estimates that only rank the offerings, and no cost is reported.
+        pool_name: Returns the name of a node's pool. It is set only if the pools were inferred from the nodes.
+        on_change: Callbacks that run when a stock-out begins or ends.
     """
 
     offerings: list[Offering]
@@ -58,15 +65,15 @@ class Cloud:
 
     @property
     def pools(self) -> list[Pool]:
-        """The pools, in their order."""
+        """The pools, in the order of the offerings."""
         return list({each.pool.name: each.pool for each in self.offerings}.values())
 
     def offering_of(self, node: Object) -> Offering | None:
-        """What an existing node is; None if it belongs to no pool."""
-        pool = _pool_with(self.pools, node, self.pool_name)
-        place = (capacity_type_of(node, pool.capacity_type), zone_of(node)) if pool else ("", "")
+        """Return the offering that best matches an existing node, or None if the node belongs to no pool."""
+        pool = _find_pool(self.pools, node, self.pool_name)
+        capacity_type, zone = (capacity_type_of(node, pool.capacity_type), zone_of(node)) if pool else ("", "")
         of_pool = (each for each in self.offerings if each.pool is pool)
-        return max(of_pool, key=lambda each: (each.capacity_type == place[0], each.zone == place[1]), default=None)
+        return max(of_pool, key=lambda each: (each.capacity_type == capacity_type, each.zone == zone), default=None)
 
     def sell_out(self, offerings: Sequence[Offering], count: int = 1) -> None:
         """Begin a stock-out of these offerings, or end it with ``count=-1``."""
@@ -77,19 +84,22 @@ class Cloud:
 
 
 def capacity_type_of(node: Object, default: str = ON_DEMAND) -> str:
-    """Whether a node is spot or on-demand, by the label of any provider."""
+    """Return whether a node is spot or on-demand according to any provider's label, or ``default`` if it has no such label."""
     labels = labels_of(node)
     found = [labels[key] == spot for key, (spot, _) in SPOT_LABELS.items() if key in labels]
-    return SPOT if any(found) else ON_DEMAND if found else default
+    if not found:
+        return default
+    return SPOT if any(found) else ON_DEMAND
 
 
 def capacity_of(node: Object) -> Amounts:
-    """A node's capacity, which limits count."""
+    """Return a node's capacity, or its allocatable resources if it reports none. The autoscalers' resource limits count this."""
     status = node.get("status") or {}
     return node_amounts(status.get("capacity") or status.get("allocatable") or {})
 
 
-def _pool_with(pools: Sequence[Pool], node: Object, pool_name: Callable[[Object], str] | None) -> Pool | None:
+def _find_pool(pools: Sequence[Pool], node: Object, pool_name: Callable[[Object], str] | None) -> Pool | None:
+    """Return a node's pool: by ``pool_name`` if given, else by its pool label, its instance type, or the pools' selectors."""
     if is_control_plane(node):
         return None
     labels, by_name = labels_of(node), {pool.name: pool for pool in pools}
@@ -101,9 +111,9 @@ def _pool_with(pools: Sequence[Pool], node: Object, pool_name: Callable[[Object]
 
 
 def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
-    """The cloud of these pools; a pool's new nodes are like its existing ones. Raises ValueError for a pool without a size.
+    """Build the cloud of these pools. New nodes are modelled on a pool's existing ones. Raise ValueError for a pool without a size.
 
-    Without pools, the existing nodes are grouped by their pool label and their size.
+    If no pools are given, they are inferred by grouping the existing nodes by pool label and size.
     """
     nodes, cloud = list(objects("nodes")), Cloud([])
     if not pools:
@@ -111,7 +121,7 @@ def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
         pools, cloud.has_prices = _inferred_pools([node for node in nodes if not is_control_plane(node)], cloud.pool_name)
     members: dict[str, list[Object]] = {pool.name: [] for pool in pools}
     for node in nodes:
-        if pool := _pool_with(pools, node, cloud.pool_name):
+        if pool := _find_pool(pools, node, cloud.pool_name):
             members[pool.name].append(node)
     templates = NodeTemplates(objects)
     for pool in pools:
@@ -120,25 +130,33 @@ def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
     return cloud
 
 
-def _shape(node: Object) -> str:
+def _size_name(node: Object) -> str:
+    """Return the node's instance type, or else a name made from its CPUs, memory and GPUs."""
     capacity, labels = capacity_of(node), labels_of(node)
     size = f"{-(-capacity.get('cpu', 0) // 1000)}cpu-{round(capacity.get('memory', 0) / 2**30)}gi"
     return labels.get(INSTANCE_TYPE) or size + f"-{capacity.get(GPU)}{labels.get(MODEL_LABEL, 'gpu')}" * bool(capacity.get(GPU))
 
 
 def _pool_namer(nodes: Sequence[Object]) -> Callable[[Object], str]:
-    """A pool of one size keeps its name. Karpenter's nodes go by their instance type, since a NodePool is no kind of machine."""
-    shape_counts = Counter(pool for pool, _ in {(pool_of(node), _shape(node)) for node in nodes})
+    """Return a function that names the inferred pool of a node.
+
+    A labelled pool whose nodes have one size keeps its name; otherwise the size is appended. Karpenter's nodes are named by size alone,
+    because a NodePool can mix instance types.
+    """
+    size_counts = Counter(pool for pool, _ in {(pool_of(node), _size_name(node)) for node in nodes})
 
     def name(node: Object) -> str:
         pool = "" if "karpenter.sh/nodepool" in labels_of(node) else pool_of(node)
-        return pool if pool and shape_counts[pool] == 1 else f"{pool}-{_shape(node)}".lstrip("-")[:63].rstrip("-._")
+        return pool if pool and size_counts[pool] == 1 else f"{pool}-{_size_name(node)}".lstrip("-")[:63].rstrip("-._")
 
     return name
 
 
 def _inferred_pools(nodes: Sequence[Object], pool_name: Callable[[Object], str]) -> tuple[list[Pool], bool]:
-    """The pools, and whether all have prices. If not, all get prices by size: 0.025 a CPU, 0.001 a GB, and 1 a GPU."""
+    """Return the pools of these nodes, and whether every node has a price.
+
+    If any lacks one, all pools are priced by size: 0.025 per CPU, 0.001 per GB and 1 per GPU.
+    """
     if not nodes:
         raise ValueError("an autoscaler needs pools, or worker nodes to copy; give a pools file")
     members: dict[str, list[Object]] = {}
@@ -146,21 +164,23 @@ def _inferred_pools(nodes: Sequence[Object], pool_name: Callable[[Object], str])
         members.setdefault(pool_name(node), []).append(node)
     has_prices = all(price_of(node) is not None for node in nodes)
     pools = []
-    for name, alike in members.items():
-        capacity = capacity_of(alike[0])
+    for name, pool_nodes in members.items():
+        capacity = capacity_of(pool_nodes[0])
         by_size = capacity.get("cpu", 0) * 25e-6 + capacity.get("memory", 0) * 1e-12 + capacity.get(GPU, 0)
-        capacity_type = Counter(map(capacity_type_of, alike)).most_common(1)[0][0]
-        pools.append(Pool(name, (price_of(alike[0]) or 0) if has_prices else by_size, capacity_type=capacity_type))
+        capacity_type = Counter(map(capacity_type_of, pool_nodes)).most_common(1)[0][0]
+        pools.append(Pool(name, (price_of(pool_nodes[0]) or 0) if has_prices else by_size, capacity_type=capacity_type))
     return pools, has_prices
 
 
-def _offerings(pool: Pool, zone: str, like: NodeTemplate, has_prices: bool) -> list[Offering]:
+def _offerings(pool: Pool, zone: str, base: NodeTemplate, has_prices: bool) -> list[Offering]:
     prices = {pool.capacity_type: pool.price} | ({} if pool.spot_price is None else {SPOT: pool.spot_price})
-    node = without_field(from_template(like.node, ""), ("metadata", "name"))
+    node = without_field(from_template(base.node, ""), ("metadata", "name"))
     offerings = []
     for capacity_type, price in prices.items():
-        told = {key: values[capacity_type != SPOT] for key, values in SPOT_LABELS.items() if key in labels_of(node) or key == CAPACITY_TYPE}
-        labels = registered_labels({**labels_of(node), **told})
+        capacity_type_labels = {
+            key: values[capacity_type != SPOT] for key, values in SPOT_LABELS.items() if key in labels_of(node) or key == CAPACITY_TYPE
+        }
+        labels = registered_labels({**labels_of(node), **capacity_type_labels})
         metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(price)} if has_prices else {}}
-        offerings.append(Offering(pool, zone, capacity_type, price, replace(like, node={**node, "metadata": metadata})))
+        offerings.append(Offering(pool, zone, capacity_type, price, replace(base, node={**node, "metadata": metadata})))
     return offerings

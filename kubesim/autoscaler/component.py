@@ -1,4 +1,8 @@
-"""An autoscaler as a component of a cluster: informers in, requests to the apiserver out, and kubelets for the machines."""
+"""Run a node autoscaler as a component of a simulated cluster.
+
+``start_autoscaler`` feeds it changes from informers. ``ApiEnvironment`` turns its actions into API requests, and starts and stops a kubelet
+for each machine.
+"""
 
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from functools import partial
@@ -28,21 +32,22 @@ from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.state import UNSCHEDULABLE_TAINT, is_terminal
 from kubesim.types import Object
 
-DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
-PRIORITIES = "cluster-autoscaler-priority-expander"
+CRDS = "customresourcedefinitions.apiextensions.k8s.io"
+PRIORITY_CONFIG_MAP = "cluster-autoscaler-priority-expander"
 CONTROLLERS = {
     "ReplicaSet": "replicasets.apps",
     "ReplicationController": "replicationcontrollers",
     "StatefulSet": "statefulsets.apps",
     "Job": "jobs.batch",
 }
-POD_PARTS = (
+# The fields that the handlers declare with ``looks_at``, so that updates of other fields can be skipped.
+WATCHED_POD_FIELDS = (
     "spec", "metadata.labels", "metadata.annotations", "metadata.ownerReferences", "metadata.deletionTimestamp",
     "status.phase=Succeeded|Failed", "status.conditions.PodScheduled=False", "status.nominatedNodeName", "status.startTime",
     "status.conditions.Ready=True",
 )  # fmt: skip
-NODE_PARTS = ("spec", "metadata.labels", "metadata.annotations", "status.allocatable", "status.conditions.Ready=True")
-WITH_STATUS = (
+WATCHED_NODE_FIELDS = ("spec", "metadata.labels", "metadata.annotations", "status.allocatable", "status.conditions.Ready=True")
+RESOURCES_WATCHED_IN_FULL = (
     BUDGETS,
     "persistentvolumeclaims",
     "persistentvolumes",
@@ -52,14 +57,14 @@ WITH_STATUS = (
 
 
 class ApiEnvironment:
-    """The ``Environment`` of a cluster."""
+    """Carries out an autoscaler's actions in a cluster. ``link`` is the API client. Implements ``environment.Environment``."""
 
     records_events = True
 
     def __init__(self, link: Link, kubelets: Kubelets, component: str) -> None:
         self.kernel, self._link, self._kubelets = kubelets.kernel, link, kubelets
         self._recorder = EventRecorder(link, component)
-        self._itself = {
+        self._status_config_map = {
             "kind": "ConfigMap",
             "apiVersion": "v1",
             "metadata": {"name": f"{component}-status", "namespace": "kube-system", "uid": ""},
@@ -72,30 +77,32 @@ class ApiEnvironment:
             self._kubelets.add_static_pod(name_of(node), pod)
         if template.companions(node):
             self._link.send(
-                get("nodes", "", name_of(node)), lambda stored: self._publish(template, node if isinstance(stored, ApiError) else stored)
+                get("nodes", "", name_of(node)),
+                lambda stored: self._create_companions(template, node if isinstance(stored, ApiError) else stored),
             )
 
-    def _publish(self, template: NodeTemplate, node: Object) -> None:
+    def _create_companions(self, template: NodeTemplate, node: Object) -> None:
+        """Create the objects that accompany a node, such as its CSINode."""
         for resource, obj in template.companions(node):
             self._link.send(create(resource, namespace_of(obj), obj))
 
     def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
-        """Read the node and patch it, again after a conflict."""
+        """Get the node and patch its taints and cordon. Retry after a conflict."""
 
-        def read(stored: Any) -> None:
+        def on_read(stored: Any) -> None:
             if not isinstance(stored, ApiError):
-                gone = [*remove, UNSCHEDULABLE_TAINT[0]] if cordoned is False else remove
-                spec = {"taints": with_taints(stored["spec"], add, gone) or None} | (
+                removed_keys = [*remove, UNSCHEDULABLE_TAINT[0]] if cordoned is False else remove
+                spec = {"taints": with_taints(stored["spec"], add, removed_keys) or None} | (
                     {} if cordoned is None else {"unschedulable": cordoned or None}
                 )
                 body = {"metadata": {"resourceVersion": stored["metadata"]["resourceVersion"]}, "spec": spec}
-                self._link.send(patch("nodes", "", node.name, body), written)
+                self._link.send(patch("nodes", "", node.name, body), on_patched)
 
-        def written(outcome: Any) -> None:
+        def on_patched(outcome: Any) -> None:
             if isinstance(outcome, ApiError) and outcome.code == 409:
                 self.update_node(node, add, remove, cordoned)
 
-        self._link.send(get("nodes", "", node.name), read)
+        self._link.send(get("nodes", "", node.name), on_read)
 
     def delete_node(self, node: Node) -> None:
         """Stop the kubelet, and delete the Node and its Pods."""
@@ -118,23 +125,23 @@ class ApiEnvironment:
         self._link.send(delete("pods", namespace, name, preconditions={"uid": pod.uid}, **options), done)
 
     def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], forces: bool = False) -> None:
-        """Use the Eviction API."""
+        """Evict a Pod through the Eviction API, or delete it with ``forces``. Call ``done`` with whether the request succeeded."""
 
-        def answered(outcome: Any) -> None:
+        def on_response(outcome: Any) -> None:
             done(not isinstance(outcome, ApiError))
 
         if forces:
-            self._delete(pod, None, answered)
+            self._delete(pod, None, on_response)
             return
         metadata, options = {"name": name_of(pod.obj), "namespace": namespace_of(pod.obj)}, {"preconditions": {"uid": pod.uid}}
         is_capped = grace_seconds_max is not None and pod.obj["spec"].get("terminationGracePeriodSeconds", 30) > grace_seconds_max
         capped = {"gracePeriodSeconds": grace_seconds_max} if is_capped else {}
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata, "deleteOptions": options | capped}
-        self._link.send(Request("create", "pods", metadata["namespace"], metadata["name"], eviction, "eviction"), answered)
+        self._link.send(Request("create", "pods", metadata["namespace"], metadata["name"], eviction, "eviction"), on_response)
 
     def event(self, subject: Pod | Node | None, type_: str, reason: str, message: str) -> None:
-        """Events about the autoscaler itself refer to its status ConfigMap, as upstream's do."""
-        self._recorder.event(subject.obj if subject else self._itself, type_, reason, message[:1024])
+        """Record an Event. Without a subject it refers to the autoscaler's status ConfigMap, as upstream's Events do."""
+        self._recorder.event(subject.obj if subject else self._status_config_map, type_, reason, message[:1024])
 
 
 def start_autoscaler(
@@ -147,32 +154,45 @@ def start_autoscaler(
     plugins: Iterable[type[Plugin]],
     absent_owners: Container[str] = (),
 ) -> Autoscaler:
-    """Start an autoscaler in a running cluster, whose ``objects`` give the templates of new nodes. Raises ValueError for a bad pool."""
+    """Start an autoscaler in a running cluster. Raise ValueError for an invalid pool.
+
+    ``objects`` lists the cluster's objects, from which new nodes are modelled. ``absent_owners`` has the uids of the controllers that are
+    missing from a loaded cluster dump.
+    """
     environment = ApiEnvironment(link, kubelets, settings.name)
     autoscaler = settings.make(settings.cloud(objects, warnings), environment, warnings, scheduler, plugins)
     factory = InformerFactory(link)
-    factory.informer("nodes").add_handler(looks_at(*NODE_PARTS)(partial(_on_node, autoscaler)))
-    factory.informer("pods").add_handler(looks_at(*POD_PARTS)(partial(_on_pod, autoscaler)))
+    factory.informer("nodes").add_handler(looks_at(*WATCHED_NODE_FIELDS)(partial(_on_node, autoscaler)))
+    factory.informer("pods").add_handler(looks_at(*WATCHED_POD_FIELDS)(partial(_on_pod, autoscaler)))
     for resource in RESOURCES:
         handler = partial(_on_budget, autoscaler) if resource == BUDGETS else partial(autoscaler.object_changed, resource)
-        factory.informer(resource).add_handler(handler if resource in WITH_STATUS else looks_at("metadata.labels", "spec")(handler))
+        is_watched_in_full = resource in RESOURCES_WATCHED_IN_FULL
+        factory.informer(resource).add_handler(handler if is_watched_in_full else looks_at("metadata.labels", "spec")(handler))
     if isinstance(autoscaler, Karpenter):
         _watch_node_pools(autoscaler, link, factory)
     elif isinstance(autoscaler, ClusterAutoscaler):
         controllers = {kind: factory.informer(resource) for kind, resource in CONTROLLERS.items()}
         autoscaler.view.has_controller = partial(_has_controller, controllers, absent_owners)
         if "priority" in autoscaler.options.expander and not autoscaler.priorities:
-            factory.informer("configmaps", field_selector=f"metadata.name={PRIORITIES}").add_handler(partial(_on_priorities, autoscaler))
+            factory.informer("configmaps", field_selector=f"metadata.name={PRIORITY_CONFIG_MAP}").add_handler(
+                partial(_on_priorities, autoscaler)
+            )
     factory.start()
     return autoscaler
 
 
 def _has_controller(controllers: Mapping[str, Informer], absent_owners: Container[str], pod: Pod) -> bool:
-    """Owners that a dump lacks count as existing. Upstream takes a custom kind for the built-in one of its name, except a StatefulSet."""
-    (kind, name), reference = pod.owner, controller_of(pod.obj) or {}
+    """Return whether a Pod's controller exists. A controller that is merely missing from a cluster dump counts as existing.
+
+    Like upstream, this looks up a custom resource among the built-in objects of the same kind. Only a custom StatefulSet is exempt.
+    """
+    kind, name = pod.owner
+    reference = controller_of(pod.obj) or {}
     if f"{pod.info.namespace}/{name}" in controllers[kind].objects:
         return True
-    return reference["uid"] in absent_owners if reference["apiVersion"] in ("v1", "apps/v1", "batch/v1") else kind == "StatefulSet"
+    if reference["apiVersion"] in ("v1", "apps/v1", "batch/v1"):
+        return reference["uid"] in absent_owners
+    return kind == "StatefulSet"
 
 
 def _on_node(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> None:
@@ -183,27 +203,27 @@ def _on_node(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> 
 
 
 def _on_pod(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> None:
-    """A Pod matters from the scheduler's first verdict to its end."""
+    """Report a Pod to the autoscaler from the time it is bound, nominated or found unschedulable until it ends."""
     if old is not None and (new is None or is_terminal(new) or uid_of(old) != uid_of(new)):
         autoscaler.pod_removed(uid_of(old), is_true(new if new and uid_of(new) == uid_of(old) else old, "DisruptionTarget"))
     if new is not None and not is_terminal(new) and any(state := state_of(new)):
         known = autoscaler.view.pods.get(uid_of(new))
-        if known is not None and _is_same(known.obj, new) and state_of(known.obj) == state:
+        if known is not None and _has_same_spec_and_metadata(known.obj, new) and state_of(known.obj) == state:
             known.info.obj = new
         else:
             autoscaler.pod_changed(autoscaler.view.make_pod(new, autoscaler.kernel.now_ns), *state)
 
 
-def _is_same(old: Object, new: Object) -> bool:
+def _has_same_spec_and_metadata(old: Object, new: Object) -> bool:
     fields = ("labels", "annotations", "ownerReferences", "deletionTimestamp")
     return old["spec"] == new["spec"] and all(old["metadata"].get(field) == new["metadata"].get(field) for field in fields)
 
 
 def _on_budget(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> None:
-    def seen(budget: Object | None) -> object:
+    def relevant_fields(budget: Object | None) -> object:
         return budget and (budget["spec"], (budget.get("status") or {}).get("disruptionsAllowed"))
 
-    if seen(old) != seen(new):
+    if relevant_fields(old) != relevant_fields(new):
         autoscaler.object_changed(BUDGETS, old, new)
 
 
@@ -211,16 +231,16 @@ def _on_priorities(autoscaler: ClusterAutoscaler, old: Object | None, new: Objec
     try:
         autoscaler.priorities = read_priorities((new.get("data") or {}).get("priorities")) if new else {}
     except ValueError as error:
-        autoscaler.warn(f"data.priorities: {error}", f"ConfigMap {PRIORITIES}")
+        autoscaler.warn(f"data.priorities: {error}", f"ConfigMap {PRIORITY_CONFIG_MAP}")
 
 
 def _watch_node_pools(karpenter: Karpenter, link: Link, factory: InformerFactory) -> None:
-    """NodePools are watched as soon as they are served."""
-    own = InformerFactory(link)
-    own.informer(NODE_POOLS).add_handler(looks_at("spec")(partial(karpenter.node_pool_changed)))
+    """Start watching NodePools as soon as their CRD is established."""
+    node_pool_factory = InformerFactory(link)
+    node_pool_factory.informer(NODE_POOLS).add_handler(looks_at("spec")(partial(karpenter.node_pool_changed)))
 
     def on_definition(old: Object | None, new: Object | None) -> None:
         if new is not None and name_of(new) == NODE_POOLS and is_true(new, "Established") and not (old and is_true(old, "Established")):
-            own.start()
+            node_pool_factory.start()
 
-    factory.informer(DEFINITIONS).add_handler(on_definition)
+    factory.informer(CRDS).add_handler(on_definition)

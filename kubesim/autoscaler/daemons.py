@@ -1,4 +1,4 @@
-"""The Pods that a new node gets by itself: those of the DaemonSets that match it, and its static Pods."""
+"""Predict the DaemonSet Pods and static Pods of a node that does not exist yet, so that the autoscalers can reserve their resources."""
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
@@ -13,22 +13,22 @@ from kubesim.types import Object
 
 @dataclass(frozen=True)
 class WithDaemons(NodeTemplate):
-    """A template whose DaemonSet and static Pods are given, and do not follow from its labels."""
+    """A node template with an explicit list of DaemonSet and static Pods, in place of those that its labels imply."""
 
     daemons: Sequence[Pod] = ()
 
 
 class Daemons:
-    """The DaemonSets of a cluster. ``version`` moves when the answer of ``on`` may have changed.
+    """The DaemonSets of a cluster. ``version`` increases whenever the result of ``on`` may have changed.
 
     A DaemonSet is represented by one of its real Pods once there is one, since admission may have added requests.
     """
 
     def __init__(self, make_pod: Callable[[Object], Pod]) -> None:
         self._make_pod = make_pod
-        self._sets: dict[tuple[str, str], tuple[Object, Template, Pod]] = {}
-        self._samples: dict[tuple[str, str], Pod] = {}
-        self._static: dict[Hashable, tuple[Object, Pod]] = {}
+        self._sets: dict[tuple[str, str], tuple[Object, Template, Pod]] = {}  # (Pod template, node matcher, Pod made from the template)
+        self._samples: dict[tuple[str, str], Pod] = {}  # a real Pod of each DaemonSet; both dicts are keyed by (namespace, name)
+        self._static: dict[Hashable, tuple[Object, Pod]] = {}  # keyed by id(manifest); the value keeps the manifest alive
         self.version = 0
 
     def set(self, daemon_set: Object) -> None:
@@ -51,15 +51,18 @@ class Daemons:
         self._samples.pop(key, None)
         self.version += 1
 
-    def saw(self, pod: Pod) -> None:
-        """Take note of a real Pod of a DaemonSet."""
+    def observe_pod(self, pod: Pod) -> None:
+        """Record a real Pod as the representative of its DaemonSet, unless there is one already."""
         key = (pod.info.namespace, pod.owner[1])
         if key not in self._samples:
             self._samples[key] = pod
-            self.version += key in self._sets and self._sets[key][2].facts.requests.real != pod.facts.requests.real
+            if key in self._sets:
+                _, _, template_pod = self._sets[key]
+                if template_pod.facts.requests.real != pod.facts.requests.real:
+                    self.version += 1
 
     def on(self, template: NodeTemplate) -> list[Pod]:
-        """The Pods of a fresh node."""
+        """Return the DaemonSet Pods and static Pods that a new node of this template would run."""
         if isinstance(template, WithDaemons):
             return list(template.daemons)
         node = template.named("")
@@ -67,7 +70,7 @@ class Daemons:
         return pods + list(map(self._static_pod, template.static_pods))
 
     def free_on(self, template: NodeTemplate) -> dict[str, int]:
-        """What a fresh node has left for other Pods, by resource."""
+        """Return the resources that a new node has left after its DaemonSet Pods and static Pods."""
         taken = [{**pod.facts.requests.real, "pods": 1} for pod in self.on(template)]
         allocatable = node_amounts(template.node["status"]["allocatable"])
         return {name: amount - sum(requests.get(name, 0) for requests in taken) for name, amount in allocatable.items()}
@@ -80,6 +83,6 @@ class Daemons:
 
 
 def _with_requests(container: Object) -> Object:
-    """In a Pod, but not in a template, a limit is the default of its request."""
+    """Default a container's requests to its limits. The API server does this for Pods, but not for Pod templates."""
     resources = container.get("resources") or {}
     return {**container, "resources": {**resources, "requests": {**(resources.get("limits") or {}), **(resources.get("requests") or {})}}}

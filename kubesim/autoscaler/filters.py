@@ -1,7 +1,8 @@
-"""The scheduler's filters as an autoscaler asks them: which rows allow a Pod, and why one does not.
+"""Run the scheduler's filters for an autoscaler: find the nodes that accept a Pod, and the reasons of those that do not.
 
-A Pod is *plain* if only amounts, GPU shares and its node rules decide where it fits. Such Pods share one mask per set of rules, and
-a search needs nothing else. All others go through every filter. Dimension key: N rows of the node table.
+A Pod is *plain* if only resource requests, GPU shares and its node rules (node selector, node affinity and tolerations) decide where it
+fits. Plain Pods with equal rules share one *mask*, the set of nodes that those rules allow, so a search only has to compare resources. All
+other Pods go through every filter. Dimension key: N rows of the scheduler's node table, one per node.
 """
 
 from collections.abc import Callable, Hashable
@@ -18,15 +19,18 @@ UNUSUAL_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "def
 
 
 class Filters:
-    """The filters of an engine. A Pod of an unknown scheduler is tried with the first profile. ``version`` moves with the objects."""
+    """The filters of a scheduling engine. A Pod with an unknown scheduler name is checked with the first profile.
+
+    ``version`` returns a number that changes whenever the objects that the filters read change.
+    """
 
     def __init__(self, engine: SchedulingEngine, version: Callable[[], int]) -> None:
         self._engine, self._table, self._version = engine, engine.table, version
         self._default = next(iter(engine.frameworks.values()))
         self._states = States()
-        self._known: dict[Hashable, Any] = {}
-        self._known_at: object = None
-        self.amounts_must_fit = all(map(_fits_all_amounts, engine.frameworks.values()))
+        self._feasible_cache: dict[Hashable, Any] = {}
+        self._cache_version: object = None
+        self.amounts_must_fit = all(map(_checks_all_resources, engine.frameworks.values()))
         shares_gpus = {each.gpu_devices is not None for each in engine.frameworks.values()}
         is_built_in = len(shares_gpus) == 1 and not any(map(_has_custom_filter, engine.frameworks.values()))
         self.has_plain_pods = self.amounts_must_fit and is_built_in
@@ -36,19 +40,19 @@ class Filters:
         return self._engine.frameworks.get(pod.facts.scheduler_name, self._default)
 
     def plain_mask(self, pod: Pod) -> NodeVerdicts | None:
-        """The current mask of a plain Pod; None for any other."""
+        """Return the up-to-date mask of a plain Pod. Return None for any other Pod, or if another Pod's anti-affinity selects it."""
         mask = self.rule_mask(pod)
-        return None if mask is None or (self._table.index_of_pods.carriers and self._is_repelled(pod)) else mask
+        return None if mask is None or (self._table.index_of_pods.carriers and self._matches_existing_anti_affinity(pod)) else mask
 
     def rule_mask(self, pod: Pod) -> NodeVerdicts | None:
-        """The same, whatever the anti-affinity of other Pods says."""
+        """Like ``plain_mask``, but ignore the anti-affinity of other Pods."""
         mask: NodeVerdicts | None = pod.mask or self.give_mask(pod)
         if mask is not None and mask.position != self._table.node_log.end:
             mask.refresh()
         return mask
 
     def give_mask(self, pod: Pod) -> NodeVerdicts | None:
-        """Give a Pod its mask, unless its spec needs all filters."""
+        """Set and return ``pod.mask``, and set ``pod.is_simple``. Return None if the Pod needs all filters."""
         facts = pod.facts
         if facts.features or facts.node_rules.names_nodes or not self.has_plain_pods:
             return None
@@ -56,40 +60,42 @@ class Filters:
         pod.mask, pod.is_simple = mask, not rules.preferred and len(rules.required.terms or ()) <= 1
         return mask
 
-    def _is_repelled(self, pod: Pod) -> bool:
+    def _matches_existing_anti_affinity(self, pod: Pod) -> bool:
         info = pod.info
         carriers = self._table.index_of_pods.meaning(info.namespace, info.labels, self._engine.objects.namespace_labels(info.namespace))
         return any(carrier.size and carrier.term.kind == REQUIRED_ANTI for carrier in carriers)
 
     def diagnosis(self, pod: Pod) -> Diagnosis:
-        """The verdict of all filters on all rows, for the table as it is."""
+        """Return the results of all filters on all nodes, for the current state of the node table."""
         return self._states.of(self._framework(pod), pod.elsewhere()).diagnosis()
 
     def feasible_N(self, pod: Pod) -> Any:
-        """The rows that pass all filters: a read-only bool array (row_count,). Equal Pods share it until anything changes."""
-        if (key := self.likeness(pod)) is pod:
+        """Return a read-only bool array of the rows that pass all filters. Equivalent Pods share the array until anything changes."""
+        if (key := self.equivalence_key(pod)) is pod:
             return self._feasible_N(pod)
-        if self._known_at != (state := (self._table.node_log.end, self._table.pod_log.end, self._version())):
-            self._known_at, self._known = state, {}
-        if key not in self._known:
-            self._known[key] = self._feasible_N(pod)
-        return self._known[key]
+        version = (self._table.node_log.end, self._table.pod_log.end, self._version())
+        if self._cache_version != version:
+            self._cache_version = version
+            self._feasible_cache = {}
+        if key not in self._feasible_cache:
+            self._feasible_cache[key] = self._feasible_N(pod)
+        return self._feasible_cache[key]
 
-    def likeness(self, pod: Pod) -> Hashable:
-        """A key that is equal for Pods which no filter can tell apart; the Pod itself if one may read its name."""
+    def equivalence_key(self, pod: Pod) -> Hashable:
+        """Return a key that is equal for Pods that all filters treat alike, or the Pod itself if a filter may read its name."""
         facts = pod.facts
-        is_alone = not self.has_plain_pods or facts.has_claims or facts.features & DEVICES
-        return pod if is_alone else (facts, pod.info.group_key(), pod.owner)
+        is_unique = not self.has_plain_pods or facts.has_claims or facts.features & DEVICES
+        return pod if is_unique else (facts, pod.info.group_key(), pod.owner)
 
     def _feasible_N(self, pod: Pod) -> Any:
         try:
             return self._engine.placers[self._framework(pod).profile.scheduler_name].feasible(pod.elsewhere())
-        except CycleError:  # a filter failed on some node, which only rules out that one
+        except CycleError:  # a filter raised an error on some node, which excludes only that node
             return self.diagnosis(pod).filter_N == FITS
 
 
 def filters_only(config: SchedulerConfig) -> SchedulerConfig:
-    """A configuration without extenders and scores."""
+    """Return the scheduler configuration without extenders and score plugins."""
     profiles = (replace(each, points={**each.points, "preScore": (), "score": ()}) for each in config.profiles)
     return replace(config, extenders=(), profiles=tuple(profiles))
 
@@ -98,7 +104,7 @@ def _has_custom_filter(framework: Framework) -> bool:
     return any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
 
 
-def _fits_all_amounts(framework: Framework) -> bool:
-    """Whether the profile filters by amounts as the default one does."""
+def _checks_all_resources(framework: Framework) -> bool:
+    """Return whether the profile checks every resource request, as the default profile does."""
     arguments = {name for plugin in framework.profile.plugins for name, value in plugin.arguments.items() if value}
     return any(plugin.name == "NodeResourcesFit" for plugin in framework.filter) and UNUSUAL_ARGUMENTS.isdisjoint(arguments)

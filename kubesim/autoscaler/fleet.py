@@ -1,4 +1,8 @@
-"""The machines of a cluster: launch them, drain and remove them, and record it. Both autoscalers act through this."""
+"""The life cycle of machines: launch them, drain and terminate them, and record each step. Both autoscalers act through ``Fleet``.
+
+A pool is a configured type of machine, and an offering is a pool in one zone with one capacity type. ``view`` is the autoscaler's copy of
+the cluster, and ``view.columns`` has arrays with one row per node.
+"""
 
 from collections import Counter
 from collections.abc import Callable
@@ -17,13 +21,13 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.pools import SPOT, name_prefix
 
-# A new node registers cordoned and opens this much later, so that its DaemonSets' Pods come first, as on a real node.
+# A new node registers cordoned and is uncordoned this much later, so that its DaemonSet Pods are bound first, as on a real node.
 JOIN_NS = 5 * TICK_NS
 NOT_READY = "node.kubernetes.io/not-ready"
 
 
 class Cause(NamedTuple):
-    """Why a node is launched; see ``Change``."""
+    """Why a node is launched. ``pod_count`` Pods need it, and ``choice`` explains why this group or offering was chosen."""
 
     reason: str
     pod_count: int
@@ -31,12 +35,13 @@ class Cause(NamedTuple):
 
 
 class Fleet:
-    """The nodes of a view as machines of a cloud.
+    """Tracks which machine of the cloud each node is, and launches and removes machines.
 
     Attributes:
         types: The index of each pool, by name.
-        sizes: The nodes of each pool, with those that are starting or being removed.
-        on_change: Called with each node that comes (True) or goes.
+        sizes: The number of nodes in each pool, including those that are starting or being removed.
+        starting: The names of the launched nodes that do not accept Pods yet.
+        on_change: Callbacks that get each node that is added (with True) or removed (with False).
         ready_ns: When each launched node became ready.
     """
 
@@ -48,14 +53,14 @@ class Fleet:
         self.starting: set[str] = set()
         self.drains: dict[str, Drain] = {}
         self.ready_ns: dict[str, int] = {}
-        self.deleted: set[str] = set()  # by us, and not yet seen to be gone
+        self.deleted: set[str] = set()  # nodes that were terminated here, until their deletion is observed
         self._lifetimes = self.history.lifetimes
         self._name_count = 0
         self.on_change: list[Callable[[Node, bool], object]] = []
-        self.version = 0  # moves when a node comes, is marked for removal or goes
+        self.version = 0  # increases when a node is added, is marked or unmarked for removal, or is removed
 
     def adopt(self, node: Node, offering: Offering | None) -> None:
-        """Count a node that is new in the view."""
+        """Start tracking a node that was just added to the view."""
         price = price_of(node.obj)
         if price is None and offering is not None and self.cloud.has_prices:
             price = offering.price
@@ -67,11 +72,11 @@ class Fleet:
         self.view.columns.price_N[node.row] = offering.price if offering and (price is None or not self.cloud.has_prices) else price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
         self.view.columns.type_N[node.row] = self.types[offering.pool.name] if offering else -1
-        self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns  # a dump's timers start now
+        self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns  # also for a node loaded from a cluster dump, timers start now
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
 
     def forget(self, node: Node) -> None:
-        """A node is gone."""
+        """Stop tracking a node that no longer exists, and remove it from the view."""
         self.sizes[node.offering.pool.name if node.offering else ""] -= 1
         self.version += 1
         for listener in self.on_change:
@@ -85,21 +90,21 @@ class Fleet:
             drain.cancel()
         self.view.remove_node(node.name)
 
-    def _change(self, action: str, name: str, offering: Offering | None, reason: str, pod_count: int) -> Change:
-        place = (offering.pool.name, offering.zone, offering.capacity_type) if offering else ("", "", "")
-        return Change(self.kernel.now_ns, action, name, *place, self._lifetimes[name].price if name else None, reason, pod_count)
+    def _make_change(self, action: str, name: str, offering: Offering | None, reason: str, pod_count: int) -> Change:
+        location = (offering.pool.name, offering.zone, offering.capacity_type) if offering else ("", "", "")
+        return Change(self.kernel.now_ns, action, name, *location, self._lifetimes[name].price if name else None, reason, pod_count)
 
     # ---- launching -----------------------------------------------------------------------------------------------------------
 
     def launch(self, offering: Offering, template: NodeTemplate, cause: Cause, timeout_ns: int, timed_out: Callable[[], object]) -> Node:
-        """Request a node. If it takes longer than ``timeout_ns``, it is given up then, and ``timed_out`` is called."""
+        """Request a node from the cloud. If provisioning takes longer than ``timeout_ns``, abandon it then and call ``timed_out``."""
         now_ns = self.kernel.now_ns
         node = self.view.expect_node(template, self._new_name(offering), now_ns)
         self.adopt(node, offering)
         self.starting.add(node.name)
         self._lifetimes[node.name].starting = node.obj
         columns = self.view.columns
-        change = self._change(LAUNCHED, node.name, offering, cause.reason, cause.pod_count)._replace(choice=cause.choice)
+        change = self._make_change(LAUNCHED, node.name, offering, cause.reason, cause.pod_count)._replace(choice=cause.choice)
         self.history.launched(change, len(self.view.pending), float(columns.price_N[columns.phase_N != DELETING].sum()))
         if offering.provision_time_ns > timeout_ns:
             self.kernel.at(whole_tick(now_ns + timeout_ns), self._give_up, node, timed_out)
@@ -108,8 +113,8 @@ class Fleet:
         return node
 
     def failed(self, offering: Offering, reason: str) -> None:
-        """Record a launch that gave no node."""
-        self.history.changes.append(self._change(FAILED, "", offering, reason, 0))
+        """Record a failed launch."""
+        self.history.changes.append(self._make_change(FAILED, "", offering, reason, 0))
 
     def _new_name(self, offering: Offering) -> str:
         while True:
@@ -128,26 +133,29 @@ class Fleet:
         if node.name not in self.starting:
             return
         self.environment.register_node({**node.obj, "spec": {**node.obj.get("spec", {}), "unschedulable": True}}, template)
-        self.kernel.after(JOIN_NS, self._open, node)
+        self.kernel.after(JOIN_NS, self._uncordon, node)
 
-    def _open(self, node: Node) -> None:
+    def _uncordon(self, node: Node) -> None:
         if node.name in self.starting:
             self.ready_ns[node.name] = self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
             self.history.took_effect()
             self.environment.update_node(node, cordoned=False)
 
     def has_started(self, obj: Object) -> bool:
-        """Whether a starting node is now open for Pods, or has failed. Until then its template stands for it."""
+        """Return whether a starting node now accepts Pods or has gone down, and if so remove it from ``starting``.
+
+        Until then, the view keeps the node as its template predicts it.
+        """
         spec, name = obj.get("spec") or {}, obj["metadata"]["name"]
-        is_closed = spec.get("unschedulable") or any(taint["key"] == NOT_READY for taint in spec.get("taints") or ())
-        if name in self.ready_ns and (not is_closed or is_down(obj)):
+        is_unschedulable = spec.get("unschedulable") or any(taint["key"] == NOT_READY for taint in spec.get("taints") or ())
+        if name in self.ready_ns and (not is_unschedulable or is_down(obj)):
             self.starting.remove(name)
         return name not in self.starting
 
     # ---- removing ------------------------------------------------------------------------------------------------------------
 
     def close(self, node: Node, taint: Object, cordons: bool | None = None) -> None:
-        """Mark a node for removal."""
+        """Mark a node for removal: taint it, and cordon it with ``cordons``."""
         self.version += 1
         self.view.columns.phase_N[node.row] = DELETING
         self.environment.update_node(node, add=[taint], cordoned=cordons)
@@ -161,33 +169,33 @@ class Fleet:
     def drain(
         self, node: Node, policy: DrainPolicy, reason: str, failed: Callable[[], object] | None = None, is_chosen: bool = True
     ) -> None:
-        """Drain a closed node and remove it. ``failed`` is called if the policy gives up."""
+        """Drain and terminate a node after ``close``. Call ``failed`` if the drain gives up. For ``is_chosen``, see ``terminate``."""
         if node.name not in self.drains and node.name not in self.deleted:
-            self.drains[node.name] = Drain(self.environment, node, policy, partial(self._drained, node, reason, failed, is_chosen))
+            self.drains[node.name] = Drain(self.environment, node, policy, partial(self._on_drain_done, node, reason, failed, is_chosen))
 
-    def _drained(self, node: Node, reason: str, failed: Callable[[], object] | None, is_chosen: bool, is_empty: bool) -> None:
+    def _on_drain_done(self, node: Node, reason: str, failed: Callable[[], object] | None, is_chosen: bool, is_empty: bool) -> None:
         if is_empty:
             self.terminate(node, reason, is_chosen)
             return
         evicted = self.drains.pop(node.name).evicted
         self.history.eviction_count += len(evicted)
-        self._note_lost(evicted)
+        self._record_lost_pods(evicted)
         if failed is not None:
             failed()
 
-    def _note_lost(self, pods: dict[str, Pod]) -> None:
+    def _record_lost_pods(self, pods: dict[str, Pod]) -> None:
         if not self.view.replaces_bare_pods:
             self.history.lost_pods += (pod.info.key for pod in pods.values() if not pod.owner[0])
 
     def terminate(self, node: Node, reason: str, is_chosen: bool) -> None:
-        """Stop a machine now, whatever runs on it."""
+        """Stop a machine now, even if Pods run on it. ``is_chosen`` is False for an expiry or a spot interruption."""
         drain = self.drains.pop(node.name, None)
         evicted = drain.evicted if drain else {}
         if drain:
             drain.cancel()
         self.history.eviction_count += len(evicted)
-        self._note_lost(evicted | node.movable)
-        self.history.removed(self._change(REMOVED, node.name, node.offering, reason, len(evicted | node.movable)), is_chosen)
+        self._record_lost_pods(evicted | node.movable)
+        self.history.removed(self._make_change(REMOVED, node.name, node.offering, reason, len(evicted | node.movable)), is_chosen)
         self._lifetimes[node.name].end_ns = self.kernel.now_ns
         self.view.columns.phase_N[node.row] = DELETING
         self.version += 1

@@ -1,4 +1,7 @@
-"""What an autoscaler did, what it cost, and whether it is going round in circles."""
+"""The record of an autoscaler's launches and removals, from which costs and metrics are computed.
+
+It also detects flapping, in which nodes are launched endlessly although the workload does not change.
+"""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -12,13 +15,13 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import PRICE_ANNOTATION
 
 LAUNCHED, REMOVED, FAILED = "launched", "removed", "failed"
-ROUNDS_MAX = 8
+ROUNDS_MAX = 8  # this many rounds of launches without progress count as flapping
 
 
 class Change(NamedTuple):
-    """One launch, removal or failed launch. ``pod_count`` Pods asked for the node, or were evicted from it.
+    """One launch, removal or failed launch. ``pod_count`` is the number of Pods that needed the node, or that were evicted from it.
 
-    ``choice`` says why a launch was of this group or offering, and not of another.
+    For a launch, ``choice`` explains why this node group or type of machine was chosen.
     """
 
     time_ns: int
@@ -35,7 +38,10 @@ class Change(NamedTuple):
 
 @dataclass(slots=True)
 class Lifetime:
-    """When a machine ran and was paid for: from its launch, before it was a Node, to its removal. ``starting`` is its Node to be."""
+    """The period in which a machine was paid for: from its launch, before its Node existed, until its removal.
+
+    ``starting`` is the predicted Node object of a launched machine, and None for a node that the autoscaler did not launch.
+    """
 
     start_ns: int
     price: float | None
@@ -48,11 +54,11 @@ class History:
 
     Attributes:
         changes: Launches and removals, in order.
-        lifetimes: Those of all nodes by name, also of the ones that are not autoscaled.
-        waits_ns: Of each Pod that was bound to a node that became ready while it was unschedulable.
-        lost_pods: The Pods without a controller that were evicted or went with their node.
-        diagnosis: Set while nodes are launched and removed without end; the autoscaler pauses then.
-        has_acted: Whether anything happened since ``restart``.
+        lifetimes: The lifetime of every node by name, including nodes that are not autoscaled.
+        waits_ns: The wait of each Pod that was bound to a node that became ready while the Pod was unschedulable.
+        lost_pods: The Pods without a controller that were evicted or deleted with their node.
+        diagnosis: A message that is set while flapping is detected. The autoscaler pauses during that time.
+        has_acted: Whether a launched node became ready, or the autoscaler chose to remove a node, since ``restart``.
     """
 
     def __init__(self) -> None:
@@ -65,23 +71,31 @@ class History:
         self.restart()
 
     def restart(self) -> None:
-        """The workload or the cloud changed, so earlier launches and removals say nothing about a loop."""
+        """Reset the detection of flapping. Call this when the workload or the cloud has changed."""
         self.diagnosis, self.has_acted = "", False
-        self._rounds, self._lowest = 0, (math.inf, math.inf)  # the fewest pending Pods and the lowest price at a launch
-        self._removal, self._has_effect = "", False
+        self._rounds = 0  # consecutive rounds without progress
+        self._fewest_pending = self._lowest_price = math.inf  # the best values at the start of any round
+        self._removal = ""  # describes the last removal, for the diagnosis
+        self._has_effect = False  # whether a node became ready or was removed since the last launch
 
     def took_effect(self) -> None:
-        """A launched node became ready."""
+        """Record that a launched node became ready."""
         self._has_effect = self.has_acted = True
 
     def launched(self, change: Change, pending_count: int, total_price: float) -> None:
-        """Record a launch. One after an action has taken effect begins a round, which should leave fewer Pods pending or cost less."""
+        """Record a launch, and check for flapping.
+
+        The first launch after a node became ready or was removed begins a round. A round makes progress if fewer Pods are pending, or the
+        nodes cost less, than in all earlier rounds.
+        """
         self.changes.append(change)
         if not self._has_effect:
             return
-        is_progress = pending_count < self._lowest[0] or total_price < self._lowest[1] - 1e-9
-        self._rounds, self._has_effect = 0 if is_progress else self._rounds + 1, False
-        self._lowest = (min(self._lowest[0], pending_count), min(self._lowest[1], total_price))
+        self._has_effect = False
+        is_progress = pending_count < self._fewest_pending or total_price < self._lowest_price - 1e-9
+        self._rounds = 0 if is_progress else self._rounds + 1
+        self._fewest_pending = min(self._fewest_pending, pending_count)
+        self._lowest_price = min(self._lowest_price, total_price)
         if self._rounds >= ROUNDS_MAX:
             self.diagnosis = (
                 f"nodes are launched{' and removed' * bool(self._removal)} without end, while the workload stays the same. The last "
@@ -91,7 +105,7 @@ class History:
             )
 
     def removed(self, change: Change, is_chosen: bool) -> None:
-        """Record a removal. ``is_chosen``: it was the autoscaler's choice, not an expiry or an interruption."""
+        """Record a removal. ``is_chosen`` is True if the autoscaler chose it, and False for an expiry or a spot interruption."""
         self.changes.append(change)
         if is_chosen:
             self._removal = f"{change.node} ({change.reason})"
@@ -100,22 +114,27 @@ class History:
             self.restart()
 
     def billed(self, states: Mapping[str, Sequence[NodeState]], origin_ns: int) -> dict[str, list[NodeState]]:
-        """The recorded states of nodes, whose times count from ``origin_ns``, with each pool's price and from each launch on."""
+        """Return the recorded states of the nodes with what billing needs: missing prices, and the time between launch and registration.
+
+        The times of the states count from ``origin_ns``.
+        """
         billed = {name: list(each) for name, each in states.items()}
         for name, lifetime in self.lifetimes.items():
-            own = billed.setdefault(name, [])
+            node_states = billed.setdefault(name, [])
             if lifetime.price is not None:
                 price = {PRICE_ANNOTATION: str(lifetime.price)}
-                unpriced = (at for at, each in enumerate(own) if each.node and PRICE_ANNOTATION not in annotations_of(each.node))
-                for at in unpriced:
-                    own[at] = own[at]._replace(node=with_annotations(own[at].node or {}, price))
+                unpriced = (
+                    index for index, each in enumerate(node_states) if each.node and PRICE_ANNOTATION not in annotations_of(each.node)
+                )
+                for index in unpriced:
+                    node_states[index] = node_states[index]._replace(node=with_annotations(node_states[index].node or {}, price))
             if lifetime.starting is not None:
-                ended = [NodeState(lifetime.end_ns - origin_ns, None, False)] if lifetime.end_ns and not own else []
-                own[:0] = [NodeState(lifetime.start_ns - origin_ns, lifetime.starting, False), *ended]
+                ended = [NodeState(lifetime.end_ns - origin_ns, None, False)] if lifetime.end_ns and not node_states else []
+                node_states[:0] = [NodeState(lifetime.start_ns - origin_ns, lifetime.starting, False), *ended]
         return {name: each for name, each in billed.items() if each}
 
     def metrics(self) -> dict[str, float | None]:
-        """The counts and waits so far."""
+        """Return the counts of launches, removals and evictions, and the Pods' waits for nodes."""
         actions, waits_ns = [change.action for change in self.changes], self.waits_ns
         return {
             "nodes_launched": actions.count(LAUNCHED),

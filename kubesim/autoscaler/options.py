@@ -1,4 +1,7 @@
-"""The autoscalers' options, with the names and defaults of upstream's flags: ``scan_interval_ns`` is ``scan-interval``."""
+"""The options of both autoscalers, and their parsing from flags.
+
+Fields have the names and defaults of upstream's flags: for example, ``scan_interval_ns`` is ``scan-interval``.
+"""
 
 import json
 from collections.abc import Callable, Mapping, Sequence
@@ -15,9 +18,9 @@ EXPANDERS = ("least-waste", "least-nodes", "most-pods", "price", "priority", "ra
 SPOT_TO_SPOT = "SpotToSpotConsolidation"
 GATES = (SPOT_TO_SPOT, "ReservedCapacity", "NodeRepair", "NodeOverlay", "StaticCapacity", "CapacityBuffer")
 UNLIMITED = 2**62
-REGISTRATION_NS_MAX = 15 * MINUTE  # after which Karpenter gives a node up
-# Upstream's flags about the process itself, and about steps that decide nothing. Most deployments set some.
-IDLE_FLAGS = frozenset((
+REGISTRATION_NS_MAX = 15 * MINUTE  # Karpenter abandons a node that has not registered after this time
+# Upstream flags that affect no decision, such as logging. They are accepted and ignored, because most deployments set some.
+NO_EFFECT_FLAGS = frozenset((
     "v", "vmodule", "logtostderr", "alsologtostderr", "stderrthreshold", "logging-format", "address", "profiling", "namespace",
     "kubeconfig", "cluster-name", "cloud-config", "node-group-auto-discovery", "aws-use-static-instance-list",
     "write-status-configmap", "status-config-map-name", "max-inactivity", "max-failing-time", "emit-per-nodegroup-metrics",
@@ -25,12 +28,12 @@ IDLE_FLAGS = frozenset((
     "daemonset-eviction-for-occupied-nodes", "cluster-endpoint", "metrics-port", "health-probe-port", "enable-profiling",
     "disable-leader-election",
 ))  # fmt: skip
-IDLE_PREFIXES = ("log-", "leader-elect", "kube-client-")
+NO_EFFECT_PREFIXES = ("log-", "leader-elect", "kube-client-")
 
 
 @dataclass(frozen=True)
 class DrainOptions:
-    """Cluster Autoscaler's flags that decide which Pods keep their node."""
+    """Cluster Autoscaler's flags that decide which Pods block the removal of their node."""
 
     skip_nodes_with_system_pods: bool = True
     skip_nodes_with_local_storage: bool = True
@@ -50,7 +53,7 @@ class CaOptions(DrainOptions):
     expander: tuple[str, ...] = ("least-waste",)
     priorities: Mapping[int, list[str]] | None = None
     balance_similar_node_groups: bool = False
-    cloud_provider: str = ""  # decides which labels balancing ignores; by default the nodes' labels tell
+    cloud_provider: str = ""  # decides which labels balancing ignores; by default it is inferred from the nodes' labels
     balancing_label: tuple[str, ...] = ()
     balancing_ignore_label: tuple[str, ...] = ()
     enforce_node_group_min_size: bool = False
@@ -84,7 +87,7 @@ class CaOptions(DrainOptions):
 
 @dataclass(frozen=True)
 class KarpenterOptions:
-    """Karpenter's settings. ``node_pools`` are NodePools that are not objects of the cluster, as in a replay."""
+    """Karpenter's settings. ``node_pools`` supplies NodePools directly, for example in a trace replay that has no API server."""
 
     batch_idle_duration_ns: int = SECOND
     batch_max_duration_ns: int = 10 * SECOND
@@ -93,57 +96,61 @@ class KarpenterOptions:
     node_pools: tuple[Object, ...] = ()
 
 
-KINDS: dict[str, type[CaOptions] | type[KarpenterOptions]] = {CLUSTER_AUTOSCALER: CaOptions, KARPENTER: KarpenterOptions}
+OPTION_CLASSES: dict[str, type[CaOptions] | type[KarpenterOptions]] = {CLUSTER_AUTOSCALER: CaOptions, KARPENTER: KarpenterOptions}
 
 
-def _typed(shape: Any) -> Reader:
-    """The shape, also written as a string, as on a command line."""
+def _accepting_strings(reader: Any) -> Reader:
+    """Wrap a reader (or ``bool``) so that it also accepts its value as a string, as written on a command line."""
 
     def read(value: Any) -> Any:
         if isinstance(value, str):
             with suppress(ValueError):
                 value = json.loads(value.lower())
-        if shape is bool and not isinstance(value, bool):
+        if reader is bool and not isinstance(value, bool):
             raise ValueError("expected true or false")
-        return value if shape is bool else shape(value)
+        return value if reader is bool else reader(value)
 
     return read
 
 
-def _range(value: Any) -> tuple[int, int]:
+def _read_range(value: Any) -> tuple[int, int]:
     low, _, high = str(value).partition(":")
     if not (low.isdecimal() and high.isdecimal() and int(low) <= int(high)):
         raise ValueError('expected "MIN:MAX", two whole numbers of which the first is not the larger')
     return int(low), int(high)
 
 
-def _words(value: Any) -> list[str]:
+def _split_list(value: Any) -> list[str]:
     return [str(word).strip() for word in (value if isinstance(value, list | tuple) else str(value).split(","))]
 
 
-def _expanders(value: Any) -> tuple[str, ...]:
-    for name in _words(value):
+def _read_expanders(value: Any) -> tuple[str, ...]:
+    for name in _split_list(value):
         if name not in EXPANDERS:
             raise ValueError(f"expected {choices(name, list(EXPANDERS))}")
-    return tuple(_words(value))
+    return tuple(_split_list(value))
 
 
-def _gates(value: Any) -> frozenset[str]:
-    """Karpenter's chart lists every gate. Reserved capacity is on by default, and changes nothing where no pool is reserved."""
+def _read_gates(value: Any) -> frozenset[str]:
+    """Return the enabled feature gates. Raise ValueError if a gate that is not modelled is enabled.
+
+    Karpenter's Helm chart lists every gate, so any may be disabled. ReservedCapacity is accepted because it is on by default and has no
+    effect without reserved pools.
+    """
     allowed = {f"{SPOT_TO_SPOT}=true", "ReservedCapacity=true", *(f"{gate}=false" for gate in GATES)}
-    if not set(_words(value)) <= allowed:
+    if not set(_split_list(value)) <= allowed:
         raise ValueError(f'expected "{SPOT_TO_SPOT}=true" or "{SPOT_TO_SPOT}=false"; no other gate is modelled')
-    return frozenset(word.removesuffix("=true") for word in _words(value) if word.endswith("=true"))
+    return frozenset(word.removesuffix("=true") for word in _split_list(value) if word.endswith("=true"))
 
 
-def _interval(value: Any) -> int:
+def _read_interval(value: Any) -> int:
     if (span_ns := read_duration(value)) < SECOND:
         raise ValueError("expected at least 1s")
     return span_ns
 
 
 def read_priorities(value: Any) -> dict[int, list[str]]:
-    """The priority expander's table, as a mapping or as YAML. Raises ValueError."""
+    """Parse the priority expander's table from a mapping or from YAML. Raise ValueError if it is invalid."""
     import re2  # type: ignore[import-untyped]
     import yaml
 
@@ -156,53 +163,60 @@ def read_priorities(value: Any) -> dict[int, list[str]]:
     raise ValueError('expected lists of regular expressions by priority, such as {50: [".*spot.*"], 10: [".*"]}')
 
 
-BY_TYPE: dict[Any, Reader] = {bool: _typed(bool), int: _typed(whole(0, 2**31)), float: _typed(number(0, 1))}
-BY_NAME: dict[str, Any] = {
-    "scan_interval_ns": _interval,
-    "initial_node_group_backoff_duration_ns": _interval,
-    "max_node_group_backoff_duration_ns": _interval,
-    "expendable_pods_priority_cutoff": _typed(whole(-(2**31), 2**31)),
-    "max_scale_down_parallelism": _typed(whole(1, 2**31)),
-    "expander": _expanders,
+READERS_BY_TYPE: dict[Any, Reader] = {
+    bool: _accepting_strings(bool),
+    int: _accepting_strings(whole(0, 2**31)),
+    float: _accepting_strings(number(0, 1)),
+}
+READERS_BY_NAME: dict[str, Any] = {
+    "scan_interval_ns": _read_interval,
+    "initial_node_group_backoff_duration_ns": _read_interval,
+    "max_node_group_backoff_duration_ns": _read_interval,
+    "expendable_pods_priority_cutoff": _accepting_strings(whole(-(2**31), 2**31)),
+    "max_scale_down_parallelism": _accepting_strings(whole(1, 2**31)),
+    "expander": _read_expanders,
     "cloud_provider": str,
-    "balancing_label": lambda value: tuple(_words(value)),
-    "balancing_ignore_label": lambda value: tuple(_words(value)),
+    "balancing_label": lambda value: tuple(_split_list(value)),
+    "balancing_ignore_label": lambda value: tuple(_split_list(value)),
     "priorities": read_priorities,
-    "cores_total": _range,
-    "memory_total": _range,
+    "cores_total": _read_range,
+    "memory_total": _read_range,
     "preference_policy": ("Respect", "Ignore"),
-    "feature_gates": _gates,
+    "feature_gates": _read_gates,
 }
 
 
-def _by_flag(name: str) -> dict[str, Field[Any]]:
-    return {each.name.removesuffix("_ns").replace("_", "-"): each for each in fields(KINDS[name])}
+def _fields_by_flag(name: str) -> dict[str, Field[Any]]:
+    return {each.name.removesuffix("_ns").replace("_", "-"): each for each in fields(OPTION_CLASSES[name])}
 
 
-def _flag(name: object) -> str:
+def _normalize_flag(name: object) -> str:
     return str(name).lstrip("-").replace("_", "-")
 
 
-def idle_flags(given: Mapping[str, Any]) -> tuple[str, ...]:
-    """Those of these flags that upstream has and that change no decision."""
-    return tuple(flag for flag in map(_flag, given) if flag in IDLE_FLAGS or flag.startswith(IDLE_PREFIXES))
+def no_effect_flags(given: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return those of the given flags that upstream accepts but that affect no decision."""
+    return tuple(flag for flag in map(_normalize_flag, given) if flag in NO_EFFECT_FLAGS or flag.startswith(NO_EFFECT_PREFIXES))
 
 
 def share_out(given: Mapping[str, Any], names: Sequence[str]) -> dict[str, dict[str, Any]]:
-    """Give each of these autoscalers the flags that it knows. A flag that none knows goes to all, which refuse it."""
-    known = {flag for name in names for flag in _by_flag(name)}
-    return {name: {flag: given[flag] for flag in given if _flag(flag) in _by_flag(name) or _flag(flag) not in known} for name in names}
+    """Split flags among the autoscalers in ``names``. A flag that none of them supports goes to all, so that they report it."""
+    known = {flag for name in names for flag in _fields_by_flag(name)}
+    return {
+        name: {flag: given[flag] for flag in given if _normalize_flag(flag) in _fields_by_flag(name) or _normalize_flag(flag) not in known}
+        for name in names
+    }
 
 
 def read_options(name: str, given: Mapping[str, Any], read_objects: Callable[[Any], tuple[Object, ...]]) -> CaOptions | KarpenterOptions:
-    """The options of an autoscaler from flag names and values. Raises ManifestError with every unknown name and wrong value."""
-    by_flag, by_name = _by_flag(name), {**BY_NAME, "node_pools": read_objects}
-    shapes = {
-        flag: by_name.get(each.name) or (read_duration if each.name.endswith("_ns") else BY_TYPE[each.type])
+    """Parse the flags of the autoscaler ``name``. Raise ManifestError with every unknown flag and invalid value."""
+    by_flag, by_name = _fields_by_flag(name), {**READERS_BY_NAME, "node_pools": read_objects}
+    readers = {
+        flag: by_name.get(each.name) or (read_duration if each.name.endswith("_ns") else READERS_BY_TYPE[each.type])
         for flag, each in by_flag.items()
     }
     checker = Checker(f"the options of {name}")
-    flags = {_flag(flag): value for flag, value in given.items() if _flag(flag) not in idle_flags(given)}
-    found = checker.value("", flags, Record(shapes))
+    flags = {_normalize_flag(flag): value for flag, value in given.items() if _normalize_flag(flag) not in no_effect_flags(given)}
+    found = checker.value("", flags, Record(readers))
     checker.finish()
-    return KINDS[name](**{by_flag[flag].name: value for flag, value in found.items()})
+    return OPTION_CLASSES[name](**{by_flag[flag].name: value for flag, value in found.items()})

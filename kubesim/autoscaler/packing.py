@@ -1,6 +1,7 @@
-"""Cluster Autoscaler's two simulations: how many new nodes do these Pods need, and can this node's Pods go elsewhere?
+"""Cluster Autoscaler's two simulations: ``pack`` estimates how many new nodes some Pods need, and ``relocate`` moves a node's Pods away.
 
-Upstream: estimator/binpacking_estimator.go, simulator/cluster.go.
+Both work in a ``Trial``, which holds tentative changes to the autoscaler's copy of the cluster. Nodes are identified by their row in the
+node table, and a ``Search`` finds the first of some rows that fits. Upstream: estimator/binpacking_estimator.go, simulator/cluster.go.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -11,7 +12,7 @@ from kubesim.api.node_labels import HOSTNAME
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import node_amounts
 from kubesim.autoscaler.records import READY, UPCOMING, Node, Pod
-from kubesim.autoscaler.trial import Trial, summed
+from kubesim.autoscaler.trial import Trial, format_reason_counts
 from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.state import SPREAD
@@ -21,22 +22,22 @@ SPREAD_PLUGIN = "PodTopologySpread"
 
 
 class Packing(NamedTuple):
-    """New nodes of one kind, and the Pods that they take."""
+    """The result of ``pack``: the number of new nodes, and the Pods that fit on them."""
 
     node_count: int
     pods: list[Pod]
 
 
 def equivalence_groups(view: View, pods: Iterable[Pod]) -> list[list[Pod]]:
-    """The Pods of one controller that no filter can tell apart are one group, and any other Pod is its own."""
+    """Group the Pods that have the same controller and that all filters treat alike. A Pod without a controller is a group of one."""
     groups: dict[Hashable, list[Pod]] = {}
     for pod in pods:
-        groups.setdefault(view.filters.likeness(pod) if pod.owner[0] else pod, []).append(pod)
+        groups.setdefault(view.filters.equivalence_key(pod) if pod.owner[0] else pod, []).append(pod)
     return list(groups.values())
 
 
 def fitting(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate) -> list[list[Pod]]:
-    """The equivalence groups whose Pods pass the filters alone on a fresh node."""
+    """Return the equivalence groups of which one Pod fits on an otherwise empty new node."""
     mark = trial.mark()
     search = trial.search([trial.add_node(template)])
     found = [pods for pods in groups if trial.find(pods[0], search) >= 0]
@@ -45,13 +46,13 @@ def fitting(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate) -
 
 
 def fit_anywhere(trial: Trial, pod: Pod, search: Search, stream: Stream) -> int:
-    """Place a Pod on the first row that takes it from a random start, as upstream does on its map of nodes. Returns the row, or -1."""
+    """Place a Pod on the first row that fits, from a random start that imitates upstream's Go map. Return the row, or -1."""
     search.cursor = stream.below(len(search) or 1)
     return trial.fit(pod, search)
 
 
 def pack(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate, node_count_max: int, stream: Stream) -> Packing:
-    """Pack equivalence groups onto at most so many fresh nodes, the largest Pods first. The trial is left as it was."""
+    """Pack equivalence groups onto at most ``node_count_max`` new nodes, the largest Pods first. The trial is left unchanged."""
     mark, allocatable = trial.mark(), node_amounts(template.node["status"]["allocatable"])
 
     def size(pods: list[Pod]) -> float:
@@ -66,49 +67,57 @@ def pack(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate, node
 
 
 class _Estimate:
-    """The new nodes so far. ``used_rows`` are those that got a Pod."""
+    """The state of one bin-packing run. ``used_rows`` are the nodes that received a Pod."""
 
     def __init__(self, trial: Trial, template: NodeTemplate, node_count_max: int, stream: Stream) -> None:
         self._trial, self._template, self._node_count_max, self._stream = trial, template, node_count_max, stream
         self._rows: list[int] = []
-        self._newest = trial.search([])
-        self._all: Search | None = None  # made when it is needed
+        self._newest_node_search = trial.search([])
+        self._all_nodes_search: Search | None = None  # created on demand
         self._is_full = False
         self.used_rows: set[int] = set()
         self.placed: list[Pod] = []
 
     def add(self, pods: list[Pod]) -> None:
-        """Fill the nodes so far until one Pod fits on none. From then on only the newest node is tried, and more are added."""
-        if self._all is None:
-            self._all = self._trial.search(self._rows, True)
+        """Place one equivalence group. Try all new nodes until a Pod fits on none; after that, try only the newest and add more."""
+        if self._all_nodes_search is None:
+            self._all_nodes_search = self._trial.search(self._rows, True)
         count = 0
-        while count < len(pods) and self._note(pods[count], self._fit_anew(pods[count], self._all)):
+        while count < len(pods) and self._record_placement(pods[count], self._fit_without_hint(pods[count], self._all_nodes_search)):
             count += 1
         for pod in () if self._is_full else pods[count:]:
-            if not (self._note(pod, self._trial.fit(pod, self._newest)) or self._fit_for_spread(pod) or self._fit_on_new_node(pod)):
+            if not (
+                self._record_placement(pod, self._trial.fit(pod, self._newest_node_search))
+                or self._fit_for_spread(pod)
+                or self._fit_on_new_node(pod)
+            ):
                 return
 
-    def _note(self, pod: Pod, row: int) -> bool:
+    def _record_placement(self, pod: Pod, row: int) -> bool:
         if row >= 0:
             self.used_rows.add(row)
             self.placed.append(pod)
         return row >= 0
 
-    def _fit_anew(self, pod: Pod, search: Search) -> int:
+    def _fit_without_hint(self, pod: Pod, search: Search) -> int:
+        """Like ``fit_anywhere``, but neither use nor change ``pod.hint``, the row on which the Pod last fitted."""
         hint, pod.hint = pod.hint, -1
         row = fit_anywhere(self._trial, pod, search, self._stream)
         pod.hint = hint
         return row
 
     def _fit_for_spread(self, pod: Pod) -> bool:
-        """A Pod that only its spread over hosts keeps off the newest node may take any other, which upstream counts as new."""
+        """If a hostname spread constraint keeps the Pod off the newest node, try all other nodes. Return whether it was placed.
+
+        As upstream, the chosen node counts as a new node even if it already exists.
+        """
         spreads = pod.facts.spec["topologySpreadConstraints"] if pod.facts.features & SPREAD else ()
         if not self._rows or all(each["topologyKey"] != HOSTNAME for each in spreads):
             return False
         if self._trial.rejecting_plugin(pod, self._rows[-1]) != SPREAD_PLUGIN:
             return False
         others = self._trial.search([*self._trial.view.rows(READY, UPCOMING), *self._rows[:-1]], True)
-        return self._note(pod, self._fit_anew(pod, others))
+        return self._record_placement(pod, self._fit_without_hint(pod, others))
 
     def _fit_on_new_node(self, pod: Pod) -> bool:
         if self._rows and self._rows[-1] not in self.used_rows:
@@ -117,12 +126,12 @@ class _Estimate:
         if self._is_full:
             return False
         self._rows.append(self._trial.add_node(self._template))
-        self._newest, self._all = self._trial.search(self._rows[-1:]), None
-        return self._note(pod, self._trial.fit(pod, self._newest))
+        self._newest_node_search, self._all_nodes_search = self._trial.search(self._rows[-1:]), None
+        return self._record_placement(pod, self._trial.fit(pod, self._newest_node_search))
 
 
 class Stuck(NamedTuple):
-    """A Pod that has nowhere to go, and the filters' reasons if they were asked for."""
+    """A Pod that fits on no other node. ``reasons`` has the filters' reasons if ``relocate`` was called with ``explains``."""
 
     pod: Pod
     reasons: str
@@ -131,18 +140,21 @@ class Stuck(NamedTuple):
 def relocate(
     trial: Trial, node: Node, search: Search, explains: bool = False, taint: Object | None = None, pods: list[Pod] | None = None
 ) -> Stuck | None:
-    """Move the Pods of a node, or only ``pods``, to other rows of a search, and take the node out of the search and of the trial.
+    """Move the Pods of a node, or only ``pods``, to other rows of ``search``, and remove the node from the search and the trial.
 
-    If a Pod fits nowhere, it is returned, and nothing is changed. With ``taint``, the node still counts as a topology domain
+    Return None on success. If a Pod fits nowhere, return it and change nothing. With ``taint``, the node still counts as a topology domain
     while its Pods move, as it does during a real drain.
     """
-    mark, pods, was_open = trial.mark(), trial.movable(node) if pods is None else pods, search.set_open(node.row, False)
+    mark = trial.mark()
+    if pods is None:
+        pods = trial.movable(node)
+    was_open = search.set_open(node.row, False)
     trial.lift(pods, node.row)
     trial.hide(node.row, taint)
     if (pod := trial.place_until_stuck(pods, search)) is None:
         trial.hide(node.row)
         return None
-    reasons = summed(trial.rejections(pod, (each for each in trial.view.rows(READY) if each != node.row))) if explains else ""
+    reasons = format_reason_counts(trial.rejections(pod, (each for each in trial.view.rows(READY) if each != node.row))) if explains else ""
     trial.undo(mark)
     search.set_open(node.row, was_open)
     return Stuck(pod, reasons)

@@ -1,4 +1,7 @@
-"""What an autoscaler keeps about a Pod and a node. Dimension key: N rows of the node table."""
+"""The records that an autoscaler keeps for each Pod and node, and per-node arrays for computations over all nodes.
+
+The base classes are compiled, and have the fields that hot loops read. Dimension key: N rows of the scheduler's node table, one per node.
+"""
 
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -33,16 +36,18 @@ READY, UNREADY, DELETING = map(int, (records.READY, records.UNREADY, records.DEL
 
 
 class Pod(Movable):
-    """One Pod. The constructor takes it to be ordinary and without a controller; ``of`` reads all that from its object.
+    """An autoscaler's record of a Pod. The constructor assumes an ordinary Pod without a controller; ``of`` reads the Pod object.
 
     Attributes:
-        node: The node that it is bound or nominated to.
-        owner: The (kind, name) of its controller.
-        moves: Whether it would have to run elsewhere without its node.
-        is_disrupted: It is being preempted or evicted.
-        is_unguarded: No drain rule can apply to it, apart from PodDisruptionBudgets.
-        is_simple: It has a mask (see ``filters``), and no preferences or alternatives among nodes.
-        order: Sorts the largest Pods first, and then the oldest.
+        node: The node that the Pod is bound or nominated to.
+        owner: The (kind, name) of its controller, or two empty strings.
+        moves: Whether it would need another node if its node were removed.
+        is_checked: Whether it has been checked for being too large for every pool.
+        is_disrupted: Whether it is being preempted or evicted.
+        is_unguarded: Whether it is known that only a PodDisruptionBudget could block its eviction.
+        is_simple: Whether only resources and node rules decide where it fits (see ``filters``), with no preferred node affinity and at most
+            one required term.
+        order: A sort key that puts the largest Pods first, and then the oldest.
     """
 
     node: "Node | None"
@@ -53,7 +58,7 @@ class Pod(Movable):
 
     @classmethod
     def of(cls, obj: Object, facts: PodFacts, demand: Demand, now_ns: int, number: int) -> "Pod":
-        """The record of a Pod object."""
+        """Build the record of a Pod object. ``facts`` is its parsed spec, and ``demand`` its requests by column of the node table."""
         metadata, controller = obj["metadata"], controller_of(obj)
         created = metadata.get("creationTimestamp")
         pod = cls(PodInfo(obj, facts), demand, parse_time(created) if created else now_ns, number)
@@ -61,7 +66,7 @@ class Pod(Movable):
         pod.owner = (controller["kind"], controller["name"]) if controller else ("", "")
         pod.is_daemon = pod.owner[0] == "DaemonSet" or pod.annotations.get(f"{CA_PREFIX}daemonset-pod") == "true"
         pod.is_mirror = MIRROR in pod.annotations or pod.owner[0] == "Node"
-        is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"  # that one waits until its Pod is gone
+        is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"  # a StatefulSet waits until the Pod is gone
         pod.moves = not (pod.is_daemon or pod.is_mirror or is_replaced)
         pod.is_disrupted = is_true(obj, "DisruptionTarget")
         pod.cost = eviction_cost(facts.priority, _deletion_cost(pod.annotations.get(DELETION_COST, "")))
@@ -73,7 +78,7 @@ class Pod(Movable):
         return self.info.obj
 
     def elsewhere(self) -> PodInfo:
-        """The Pod as its replacement would come to another node."""
+        """Return the Pod without its node name and assigned GPUs, as its replacement would be scheduled."""
         if self._unbound is None:
             obj = with_annotations(self.obj, {DEVICES_ANNOTATION: None}) if DEVICES_ANNOTATION in annotations_of(self.obj) else self.obj
             self._unbound = without_field(obj, ("spec", "nodeName"))
@@ -88,13 +93,14 @@ def _deletion_cost(text: str) -> float:
 
 
 class Node(Host):
-    """One node, real or upcoming.
+    """An autoscaler's record of a node, which may exist, be starting, or be a probe.
 
     Attributes:
-        offering: What it is in the cloud; None for a node that is not autoscaled.
-        pods: All its Pods by uid, and ``movable`` those that would have to run elsewhere without it.
-        is_protected: It has an annotation of either autoscaler against its removal, whatever the value.
-        expected: Stand-ins for the DaemonSet and static Pods that an upcoming node will get.
+        offering: Its pool, zone and capacity type in the cloud; None for a node that belongs to no pool.
+        pods: All its Pods, by uid.
+        movable: The Pods that would need another node if it were removed, by uid.
+        is_protected: Whether it has either autoscaler's annotation against removal, with any value.
+        expected: Placeholders for the DaemonSet Pods and static Pods that a starting node will get.
     """
 
     __slots__ = ("created_ns", "is_protected", "obj", "offering")
@@ -109,12 +115,12 @@ class Node(Host):
         self.offering: Offering | None = None
 
     def update(self, obj: Object) -> None:
-        """Take the node's new state."""
+        """Store the latest Node object."""
         self.obj, self.is_protected = obj, not NODE_ANNOTATIONS.isdisjoint(annotations_of(obj))
 
     @property
     def is_ready(self) -> bool:
-        """Whether nothing says that it is down."""
+        """True unless the Node's conditions report that it is down."""
         return not is_down(self.obj)
 
     def __repr__(self) -> str:
@@ -122,7 +128,7 @@ class Node(Host):
 
 
 class Columns(Tally):
-    """What the autoscalers compute over all nodes at once, by row. Times are ``LONG_AGO_NS`` until they are set."""
+    """Arrays with one value per node, indexed by row. Times are ``LONG_AGO_NS`` until they are set."""
 
     phase_N: Any
     group_N: Any  # the index of its node group or NodePool, or -1
@@ -130,28 +136,28 @@ class Columns(Tally):
     price_N: Any
     is_spot_N: Any
     movable_count_N: Any
-    intricate_count_N: Any  # its movable Pods that are not simple
-    cost_N: Any  # the sum of its movable Pods' costs
-    changed_ns_N: Any  # when a movable Pod last came or went
-    held_ns_N: Any  # until when it is no candidate: after a failed trial (Cluster Autoscaler), or a nomination (Karpenter)
-    BLANK = (
+    intricate_count_N: Any  # the number of its movable Pods for which ``is_simple`` is False
+    cost_N: Any  # the sum of its movable Pods' eviction costs
+    changed_ns_N: Any  # when a movable Pod was last added or removed
+    held_ns_N: Any  # not considered for removal until then: it was found needed (Cluster Autoscaler), or nominated (Karpenter)
+    DEFAULTS = (
         ("phase_N", ABSENT), ("group_N", -1), ("price_N", 0.0), ("movable_count_N", 0), ("cost_N", 0.0),
         ("type_N", -1), ("is_spot_N", False), ("intricate_count_N", 0), ("changed_ns_N", LONG_AGO_NS), ("held_ns_N", LONG_AGO_NS),
     )  # fmt: skip
 
     def __init__(self, capacity: int) -> None:
-        for name, blank in self.BLANK:
-            setattr(self, name, np.full(0, blank))
+        for name, default in self.DEFAULTS:
+            setattr(self, name, np.full(0, default))
         self.grow(capacity)
 
     def grow(self, capacity: int) -> None:
-        """Have as many rows as the node table."""
+        """Extend the arrays to ``capacity`` rows, the capacity of the node table."""
         if missing := capacity - len(self.phase_N):
-            for name, blank in self.BLANK:
-                setattr(self, name, np.append(getattr(self, name), np.full(missing, blank)))
+            for name, default in self.DEFAULTS:
+                setattr(self, name, np.append(getattr(self, name), np.full(missing, default)))
             self.bind()
 
     def clear(self, row: int) -> None:
-        """Forget a row."""
-        for name, blank in self.BLANK:
-            getattr(self, name)[row] = blank
+        """Reset a row to the default values."""
+        for name, default in self.DEFAULTS:
+            getattr(self, name)[row] = default

@@ -1,4 +1,7 @@
-"""Which autoscaler a cluster has, with its pools and options. The models are imported only when one starts."""
+"""The validated configuration of a node autoscaler, and the factory that starts it.
+
+A pool is a type of machine that the autoscaler can launch. The autoscalers' modules are imported only when one starts.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -7,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from kubesim.api.checker import choices
 from kubesim.api.problems import Problem
 from kubesim.api.resources import amount_of
-from kubesim.autoscaler.options import CLUSTER_AUTOSCALER, KARPENTER, CaOptions, KarpenterOptions, idle_flags, read_options
+from kubesim.autoscaler.options import CLUSTER_AUTOSCALER, KARPENTER, CaOptions, KarpenterOptions, no_effect_flags, read_options
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.types import Object
 from kubesim.workload.pools import Pool
@@ -25,9 +28,9 @@ TOPOLOGY_PLUGINS = ("PodTopologySpread", "InterPodAffinity")
 
 @dataclass(frozen=True)
 class AutoscalerSettings:
-    """An autoscaler's configuration. Without ``pools``, they are inferred from the nodes.
+    """An autoscaler's configuration. If ``pools`` is empty, the pools are inferred from the nodes.
 
-    With ``replaces_bare_pods``, a Pod without a controller comes back after an eviction, as in a replay.
+    With ``replaces_bare_pods``, a Pod without a controller is assumed to be submitted again after an eviction, as in a trace replay.
     """
 
     name: str
@@ -37,7 +40,7 @@ class AutoscalerSettings:
     ignored_flags: tuple[str, ...] = ()
 
     def cloud(self, objects: "ObjectsOf", warnings: list[Problem]) -> "Cloud":
-        """The cloud beside a cluster with these objects. Raises ValueError for a pool without a size."""
+        """Build the simulated cloud for a cluster with these objects. Raise ValueError for a pool without a size."""
         from kubesim.autoscaler.checks import cloud_warnings
         from kubesim.autoscaler.cloud import make_cloud
 
@@ -53,7 +56,7 @@ class AutoscalerSettings:
         scheduler: SchedulerConfig | None = None,
         plugins: Iterable[type[Plugin]] = (),
     ) -> "Autoscaler":
-        """Start the autoscaler, with an empty view that has this scheduler's filters."""
+        """Create the autoscaler. It starts without nodes or Pods, and uses the filters of ``scheduler`` to decide where Pods fit."""
         from kubesim.autoscaler.ca.autoscaler import ClusterAutoscaler
         from kubesim.autoscaler.karpenter.autoscaler import Karpenter
         from kubesim.autoscaler.view import View
@@ -72,7 +75,7 @@ class AutoscalerSettings:
 
 
 def _without_topology(config: SchedulerConfig) -> SchedulerConfig:
-    """A configuration without the plugins whose work Karpenter does in its own way."""
+    """Remove the topology spread and Pod affinity plugins, because Karpenter has its own implementation of both."""
     profiles = []
     for profile in config.profiles:
         plugins = tuple(each for each in profile.plugins if each.name not in TOPOLOGY_PLUGINS)
@@ -88,22 +91,22 @@ def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Se
     if not isinstance(options, Mapping | None):
         raise ValueError(f'autoscaler_options is {options!r}; expected a mapping such as {{"scale-down-unneeded-time": "5m"}}')
     settings = AutoscalerSettings(
-        name, read_options(name, options or {}, _node_pools), tuple(pools), ignored_flags=idle_flags(options or {})
+        name, read_options(name, options or {}, _node_pools), tuple(pools), ignored_flags=no_effect_flags(options or {})
     )
     for problem in _contradictions(settings):
         raise ValueError(problem)
     return settings
 
 
-def _unrendered(*arguments: Any) -> NoReturn:
+def _refuse_rendering(*arguments: Any) -> NoReturn:
     raise ValueError("expected plain manifests; render a chart or a kustomization first")
 
 
 def _node_pools(source: Any) -> tuple[Object, ...]:
-    """The NodePools among some manifests, checked."""
+    """Load manifests, and validate and return the NodePools among them."""
     from kubesim.autoscaler.karpenter.node_pools import read_node_pool
 
-    objects = [item.object for item in load(source, render=_unrendered).items if item.object.get("kind") == "NodePool"]
+    objects = [item.object for item in load(source, render=_refuse_rendering).items if item.object.get("kind") == "NodePool"]
     if not objects:
         raise ValueError("expected manifests with a NodePool")
     for obj in objects:
@@ -120,13 +123,13 @@ def _contradictions(settings: AutoscalerSettings) -> Iterator[str]:
         return
     if options.balancing_label and options.balancing_ignore_label:
         yield "balancing-label and balancing-ignore-label exclude each other"
-    if 0 < options.max_nodes_total < (least := sum(pool.min for pool in pools)):
-        yield f"max-nodes-total is {options.max_nodes_total}, but the pools' min add up to {least}"
-    for flag, resource, high in (
+    if 0 < options.max_nodes_total < (total_min := sum(pool.min for pool in pools)):
+        yield f"max-nodes-total is {options.max_nodes_total}, but the pools' min add up to {total_min}"
+    for flag, resource, limit in (
         ("cores-total", "cpu", options.cores_total[1] * 1000),
         ("memory-total", "memory", options.memory_total[1] * 2**30),
     ):
-        if sum(pool.min * amount_of(resource, str(pool.allocatable.get(resource, 0))) for pool in pools) > high:
+        if sum(pool.min * amount_of(resource, str(pool.allocatable.get(resource, 0))) for pool in pools) > limit:
             yield f"{flag} allows less than the pools have at their min"
     if options.initial_node_group_backoff_duration_ns > options.max_node_group_backoff_duration_ns:
         yield "initial-node-group-backoff-duration is longer than max-node-group-backoff-duration"

@@ -1,4 +1,4 @@
-"""What an autoscaler did, as data and as parts of a report: the answer of a dry run."""
+"""Summarize what an autoscaler did during a run, as JSON-like data (``summarize``) and as sections of a report (``with_autoscaler``)."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -14,56 +14,59 @@ from kubesim.snapshot.model import some
 from kubesim.types import Object
 
 TITLES = {"cluster-autoscaler": "Cluster Autoscaler", "karpenter": "Karpenter"}
-RANGE_WORDS = {
+RANGE_LABELS = {
     "nodes_launched": "nodes launched",
     "nodes_removed": "nodes removed",
     "autoscaler_evictions": "evictions",
     "pods_pending": "Pods left pending",
     "cost_per_hour_after": "an hour in the end",
 }
-EXPLAINED_MAX = 10  # each answer costs a trial of all pending Pods
+EXPLAINED_MAX = 10  # each explanation simulates the placement of all pending Pods
 
 
 def summarize(autoscaler: Autoscaler) -> Object:
-    """The nodes and their hourly cost at the start and now, each change, and why each node stays. Costs are None without prices."""
+    """Return the node counts and hourly costs at the start and now, each launch and removal, and why each remaining node is kept.
+
+    Costs are None if no node has a price.
+    """
     history = autoscaler.history
     before = [each for each in history.lifetimes.values() if each.start_ns <= autoscaler.start_ns and each.starting is None]
     after = {name: each for name, each in history.lifetimes.items() if each.end_ns is None}
-    costs = _cost_per_hour(before), _cost_per_hour(after.values())
-    stays = {name: autoscaler.why_stays(name) for name in sorted(after)}
+    cost_before, cost_after = _cost_per_hour(before), _cost_per_hour(after.values())
+    keep_reasons = {name: autoscaler.why_stays(name) for name in sorted(after)}
     return {
         "name": autoscaler.name,
         "nodes_before": len(before),
         "nodes_after": len(after),
-        "cost_per_hour_before": costs[0],
-        "cost_per_hour_after": costs[1],
-        "saving_per_hour": None if costs[0] is None or costs[1] is None else round(costs[0] - costs[1], 9),
+        "cost_per_hour_before": cost_before,
+        "cost_per_hour_after": cost_after,
+        "saving_per_hour": None if cost_before is None or cost_after is None else round(cost_before - cost_after, 9),
         **history.metrics(),
         "changes": [as_dict(change, autoscaler.start_ns) for change in history.changes],
         "stays": {
-            name: {"reason": stay.reason, "message": stay.message, "setting": stay.setting, "price": after[name].price}
-            for name, stay in stays.items()
+            name: {"reason": keep_reason.reason, "message": keep_reason.message, "setting": keep_reason.setting, "price": after[name].price}
+            for name, keep_reason in keep_reasons.items()
         },
-        "pending": _pending(autoscaler),
+        "pending": _pending_explanations(autoscaler),
         "lost_pods": list(history.lost_pods),
     }
 
 
 def outcome(autoscaler: Autoscaler) -> dict[str, float | None]:
-    """The figures of a run that may depend on its seed."""
+    """Return the totals of a run that may depend on its seed."""
     metrics, after = autoscaler.history.metrics(), [each for each in autoscaler.history.lifetimes.values() if each.end_ns is None]
     counts = {name: metrics[name] for name in ("nodes_launched", "nodes_removed", "autoscaler_evictions")}
     return counts | {"nodes_after": len(after), "pods_pending": len(autoscaler.view.pending), "cost_per_hour_after": _cost_per_hour(after)}
 
 
 def ranges(outcomes: Sequence[Mapping[str, float | None]]) -> Object:
-    """The number of seeds, and ``[least, most]`` of each figure of their outcomes; None for an unknown cost."""
+    """Return the number of seeds, and ``[minimum, maximum]`` of each total over their outcomes. An unknown cost gives None."""
     values = {name: [value for each in outcomes if (value := each[name]) is not None] for name in outcomes[0]}
     return {"seeds": len(outcomes)} | {name: [min(each), max(each)] if each else None for name, each in values.items()}
 
 
-def _pending(autoscaler: Autoscaler) -> dict[str, str]:
-    """What is done for one unschedulable Pod of each of the first few controllers, or why nothing is."""
+def _pending_explanations(autoscaler: Autoscaler) -> dict[str, str]:
+    """Explain what the autoscaler does for unschedulable Pods: one Pod per controller, for at most ``EXPLAINED_MAX`` controllers."""
     pods = sorted(autoscaler.view.pending.values(), key=lambda pod: pod.info.key)
     examples: dict[object, Pod] = {}
     for pod in pods:
@@ -72,36 +75,36 @@ def _pending(autoscaler: Autoscaler) -> dict[str, str]:
 
 
 def as_dict(change: Change, start_ns: int) -> Object:
-    """A change, with its time in seconds since ``start_ns``."""
+    """Return a launch or removal as a dict, with its time in seconds since ``start_ns``."""
     fields = change._asdict()
     return {"seconds": (fields.pop("time_ns") - start_ns) / SECOND, **fields}
 
 
 def _cost_per_hour(lifetimes: Iterable[Lifetime]) -> float | None:
-    """Nodes without a price are left out, unless none has one."""
+    """Return the sum of the known prices, or None if there are nodes and none of them has a price."""
     prices = [each.price for each in lifetimes]
     return None if prices and set(prices) == {None} else round(sum(filter(None, prices)), 9)
 
 
 def with_autoscaler(report: Report, summary: Object) -> Report:
-    """A run's report, with the autoscaler's answer in front."""
+    """Return a run's report with the autoscaler's headline and sections in front. ``summary`` comes from ``summarize``."""
     pending = Section("Why Pods have no node", ("for example", "the autoscaler's answer"), list(summary["pending"].items()))
-    sections = [changes_section(summary["changes"]), _choices(summary["changes"]), pending, _stays(summary["stays"])]
-    lines = filter(None, (_answer(summary), _range_text(summary.get("over_seeds")), report.answer))
+    sections = [changes_section(summary["changes"]), _choices_section(summary["changes"]), pending, _kept_nodes_section(summary["stays"])]
+    lines = filter(None, (_headline(summary), _range_text(summary.get("over_seeds")), report.answer))
     return replace(report, answer="\n".join(lines), sections=[*(each for each in sections if each.rows), *report.sections])
 
 
 def _range_text(over_seeds: Object | None) -> str:
     if not over_seeds or over_seeds["seeds"] < 2:
         return ""
-    spans = {words: span for name, words in RANGE_WORDS.items() if (span := over_seeds[name]) and span[0] != span[1]}
+    spans = {words: span for name, words in RANGE_LABELS.items() if (span := over_seeds[name]) and span[0] != span[1]}
     if not spans:
         return f"All {over_seeds['seeds']} seeds give these totals."
     text = ", ".join(f"{number(low)} to {number(high)} {words}" for words, (low, high) in spans.items())
     return f"The outcome is random. Over {over_seeds['seeds']} seeds: {text}."
 
 
-def _answer(summary: Object) -> str:
+def _headline(summary: Object) -> str:
     launched, removed = summary["nodes_launched"], summary["nodes_removed"]
     text = f"{TITLES[summary['name']]} launched {counted(launched, 'node')} and removed {removed:,}"
     text += f", evicting {counted(summary['autoscaler_evictions'], 'Pod')}." if summary["autoscaler_evictions"] else "."
@@ -119,7 +122,7 @@ def _answer(summary: Object) -> str:
 
 
 def changes_section(changes: Iterable[Object], heading: str = "Nodes launched and removed") -> Section:
-    """The table of changes, as ``as_dict`` gives them."""
+    """Return the table of launches and removals. Each of ``changes`` comes from ``as_dict``."""
     words = {LAUNCHED: "launched", REMOVED: "removed", FAILED: "no launch in"}
     rows = [
         (
@@ -133,7 +136,7 @@ def changes_section(changes: Iterable[Object], heading: str = "Nodes launched an
     return Section(heading, ("after", "change", "price", "why"), rows)
 
 
-def _choices(changes: Iterable[Object]) -> Section:
+def _choices_section(changes: Iterable[Object]) -> Section:
     nodes: dict[str, list[str]] = {}
     for each in changes:
         if each["action"] == LAUNCHED:
@@ -141,15 +144,15 @@ def _choices(changes: Iterable[Object]) -> Section:
     return Section("Why these nodes were chosen", ("nodes", "why"), [(some(names), choice) for choice, names in nodes.items()])
 
 
-def _stays(stays: Object) -> Section:
-    """A row for each reason and setting, with what its nodes cost."""
+def _kept_nodes_section(keep_reasons: Object) -> Section:
+    """Return the table of why nodes are kept: one row for each reason and setting, with the cost of those nodes."""
     groups: dict[tuple[str, str], list[str]] = {}
-    for name, each in stays.items():
+    for name, each in keep_reasons.items():
         groups.setdefault((each["reason"], each["setting"]), []).append(name)
     rows = []
     for (reason, setting), names in sorted(groups.items(), key=lambda item: -len(item[1])):
-        prices = [stays[name]["price"] for name in names if stays[name]["price"] is not None]
-        example = f"{names[0]}: {stays[names[0]]['message']}" + (setting and f" (setting: {setting})")
+        prices = [keep_reasons[name]["price"] for name in names if keep_reasons[name]["price"] is not None]
+        example = f"{names[0]}: {keep_reasons[names[0]]['message']}" + (setting and f" (setting: {setting})")
         rows.append((len(names), number(sum(prices) if prices else None), reason, example))
     note = "kubesim explain node/NAME gives the reason of any node."
     return Section("Why nodes stay", ("nodes", "an hour", "reason", "for example"), rows, note)

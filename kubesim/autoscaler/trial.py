@@ -1,4 +1,8 @@
-"""A trial of the scheduling engine, in an autoscaler's terms: nodes come from templates, and Pods take the first row that fits."""
+"""``Trial`` makes tentative changes to an autoscaler's copy of the cluster (``View``) and undoes them afterwards.
+
+Both autoscalers use it to simulate a decision: it adds nodes from templates and places each Pod on the first node that fits. Nodes are
+identified by their row in the scheduler's node table. The compiled base class places and removes the Pods.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -16,9 +20,9 @@ from kubesim.types import Object
 
 
 class Trial(Moves):
-    """Undoes its changes at the end of a ``with`` block. The view must not be updated meanwhile.
+    """A context manager that undoes its changes on exit. The view must not be updated while it is open.
 
-    Most trials only move Pods, which the table's undo log covers. ``view.engine.trial()`` is opened for the first new node.
+    Most trials only move Pods, which the node table's undo log covers. A full ``view.engine.trial()`` is opened when a node is first added.
     """
 
     def __init__(self, view: View) -> None:
@@ -58,17 +62,21 @@ class Trial(Moves):
         self._trial.add_node(template.named(str(self._table.names[row])))
 
     def hide(self, row: int, taint: Object | None = None) -> None:
-        """Take a node out of all topology domains, or only give it a taint. The caller keeps it out of searches."""
-        self._table.undo_log.defer(self._hide_in_full, taint, row, None, 0)
+        """Remove a node from all topology domains, or with ``taint`` only taint it. The caller must exclude it from searches.
 
-    def _hide_in_full(self, taint: Object | None, row: int) -> Callable[[], object]:
+        The change is deferred until the undo log is completed, which happens before the full filters run.
+        """
+        self._table.undo_log.defer(self._apply_hide, taint, row, None, 0)
+
+    def _apply_hide(self, taint: Object | None, row: int) -> Callable[[], object]:
+        """Carry out ``hide``, and return a function that undoes it."""
         before = self._table.nodes[row]
         assert before is not None
-        self._table.set_node(_hidden(self.view.at[row].obj, taint))
+        self._table.set_node(_hidden_node(self.view.at[row].obj, taint))
         return partial(self._table.set_node, before)
 
     def search(self, rows: Sequence[int], wraps: bool = False) -> Search:
-        """Return a first-fit search over these rows, for ``find``."""
+        """Return a first-fit search over these rows. With ``wraps``, it tries the Pod's last row first and wraps around from its cursor."""
         search = Search(self._table.rows, rows, wraps)
         search.gpu_room = self.view.filters.gpu_room
         return search
@@ -86,12 +94,12 @@ class Trial(Moves):
         return Counter(reason for row in rows if (found := diagnosis.rejection(row)) for reason in found[1].reasons)
 
 
-def _hidden(node: Object, taint: Object | None) -> Object:
+def _hidden_node(node: Object, taint: Object | None) -> Object:
     if taint is None:
         return {"metadata": {"name": node["metadata"]["name"]}, "spec": {"unschedulable": True}, "status": node.get("status")}
     return {**node, "spec": {"taints": [*((node.get("spec") or {}).get("taints") or ()), taint]}}
 
 
-def summed(reasons: Counter[str]) -> str:
-    """Counted reasons as upstream lists them: ``2 Insufficient cpu, 1 node(s) had untolerated taint(s)``."""
+def format_reason_counts(reasons: Counter[str]) -> str:
+    """Format counted reasons as upstream does: ``2 Insufficient cpu, 1 node(s) had untolerated taint(s)``."""
     return ", ".join(f"{count} {reason}" for reason, count in sorted(reasons.items()))

@@ -1,4 +1,8 @@
-"""An autoscaler's view of a cluster: its nodes and Pods in a scheduling engine of its own, updated with each change."""
+"""``View`` is an autoscaler's copy of the cluster: nodes and Pods in a separate scheduling engine, updated with each change.
+
+Each node has a row in the engine's node table, and a phase. Besides real nodes there are UPCOMING nodes, which were launched and are not
+ready yet, and PROBE nodes, which represent a type of node that could be launched. The compiled base class tracks the Pods.
+"""
 
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -18,31 +22,32 @@ from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
 
 BUDGETS, DAEMON_SETS = "poddisruptionbudgets.policy", "daemonsets.apps"
-RESOURCES = (*WATCHED, DAEMON_SETS)  # what ``set_object`` takes
-NOTHING: Object = {}
+RESOURCES = (*WATCHED, DAEMON_SETS)  # the resources that ``set_object`` accepts
+EMPTY: Object = {}
 
 
 def state_of(pod: Object) -> tuple[str, bool, str]:
-    """A Pod's node, whether the scheduler found it unschedulable, and the node that it is nominated to."""
+    """Return a Pod's (node name, whether the scheduler found it unschedulable, nominated node name)."""
     if node_name := pod["spec"].get("nodeName"):
         return node_name, False, ""
-    is_unschedulable = (get_condition(pod, "PodScheduled") or NOTHING).get("reason") == "Unschedulable"
-    return "", is_unschedulable, (pod.get("status") or NOTHING).get("nominatedNodeName") or ""
+    is_unschedulable = (get_condition(pod, "PodScheduled") or EMPTY).get("reason") == "Unschedulable"
+    return "", is_unschedulable, (pod.get("status") or EMPTY).get("nominatedNodeName") or ""
 
 
 class View(Ledger):
-    """Nodes, Pods and the objects that the filters read. ``version`` moves with every change.
+    """Nodes, Pods and the objects that the scheduler's filters read. ``version`` increases with every change.
 
     Args:
         config: The scheduler's configuration. Its filters are used, its extenders are not.
         plugins: The scheduler's custom plugins.
-        priority_min: Pods of a lower priority take no room and are never pending.
-        counts_nominated: A Pod that is nominated to a node takes room there.
+        priority_min: Pods of a lower priority use no resources and never count as pending.
+        counts_nominated: Whether a Pod that is nominated to a node uses resources there.
 
     Attributes:
+        at: The nodes, by row.
         pending: The Pods that the scheduler found unschedulable and has not nominated, by uid.
         budgets: The PodDisruptionBudgets, by ``namespace/name``.
-        undisruptable: The uids of the Pods with Karpenter's annotation.
+        undisruptable: The uids of the Pods with Karpenter's do-not-disrupt annotation.
     """
 
     table: NodeTable
@@ -63,12 +68,12 @@ class View(Ledger):
         self.rows = self.columns.rows
         self.filters = Filters(self.engine, lambda: self.version)
         self.daemons = Daemons(self.make_pod)
-        self.at: dict[int, Node] = {}  # by row
+        self.at: dict[int, Node] = {}
         self.budgets: dict[str, Object] = {}
         self._budget_index: SelectorIndex[str] = SelectorIndex()
         self.has_controller: Callable[[Pod], bool] = lambda pod: True
         self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
-        self._companions: dict[str, list[tuple[str, Object]]] = {}
+        self._companions: dict[str, list[tuple[str, Object]]] = {}  # by predicted node: its CSINode and similar, as (resource, object)
 
     def load(self, objects: ObjectsOf, now_ns: int = 0) -> "View":
         """Read a whole cluster: ``objects(resource)`` lists the objects of a resource."""
@@ -82,31 +87,34 @@ class View(Ledger):
         return self
 
     def search(self, *phases: int, wraps: bool = False, order_K: Any = None) -> Search:
-        """A first-fit search over the rows in these phases, one phase after the other: ascending, or in the order given (int64)."""
+        """Return a first-fit search over the nodes in these phases, one phase after the other.
+
+        Within a phase, rows are tried in ascending order, or in the order of ``order_K``, an int64 array of rows.
+        """
         search = search_in(self.table.rows, self.columns, phases, wraps, order_K)
         search.gpu_room = self.filters.gpu_room
         return search
 
     def phase(self, node: Node) -> int:
-        """The phase of a node."""
+        """Return a node's phase, such as READY or UPCOMING."""
         phase: int = self.columns.phase_N.item(node.row)
         return phase
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
     def set_node(self, obj: Object, now_ns: int) -> Node:
-        """Add a real node, or replace it by its new state. An upcoming node stops being one."""
-        node = self._enter_node(obj, now_ns)
-        self._drop_expected(node)
+        """Add or update a real node. It replaces an upcoming node of the same name."""
+        node = self._store_node(obj, now_ns)
+        self._drop_placeholders(node)
         if self.phase(node) != DELETING:
             self.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
         self._house(node, now_ns)
         return node
 
     def expect_node(self, template: NodeTemplate, name: str, now_ns: int, phase: int = UPCOMING) -> Node:
-        """Add a node that does not exist yet, with the Pods that it will get by itself. ``phase`` is UPCOMING or PROBE."""
+        """Add a node that does not exist yet, with placeholders for its DaemonSet and static Pods. ``phase`` is UPCOMING or PROBE."""
         assert phase in (UPCOMING, PROBE), phase
-        node = self._enter_node(template.named(name), now_ns)
+        node = self._store_node(template.named(name), now_ns)
         self.columns.phase_N[node.row] = phase
         self._companions[name] = template.companions(node.obj)
         for resource, obj in self._companions[name]:
@@ -116,7 +124,7 @@ class View(Ledger):
             self.table.add_pod(info, name)
         return node
 
-    def _enter_node(self, obj: Object, now_ns: int) -> Node:
+    def _store_node(self, obj: Object, now_ns: int) -> Node:
         self.version += 1
         self.engine.add_node(obj)
         node = self.nodes.get(name_of(obj))
@@ -127,14 +135,14 @@ class View(Ledger):
         node.update(obj)
         return node
 
-    def _drop_expected(self, node: Node) -> None:
+    def _drop_placeholders(self, node: Node) -> None:
         while node.expected:
             self.table.remove_pod(node.expected.pop())
 
     def remove_node(self, name: str) -> None:
-        """Forget a node. Its Pods take no room any more."""
+        """Remove a node. Its Pods remain known, but no longer use resources."""
         node = self.nodes.pop(name)
-        self._drop_expected(node)
+        self._drop_placeholders(node)
         self._unhouse(node)
         for resource, obj in self._companions.pop(name, ()):
             self.engine.remove_object(WATCHED[resource], obj)
@@ -146,7 +154,7 @@ class View(Ledger):
     # ---- Pods ----------------------------------------------------------------------------------------------------------------
 
     def make_pod(self, obj: Object, now_ns: int = 0) -> Pod:
-        """The record of a Pod, without adding it."""
+        """Build the record of a Pod without adding it to the view."""
         facts = self.engine.memo.facts(obj["spec"])
         return Pod.of(obj, facts, self.table.demand(facts), now_ns, self.version)
 
@@ -158,14 +166,16 @@ class View(Ledger):
         self.put_pod(self.make_pod(obj, now_ns), *state_of(obj), now_ns)
 
     def _examine(self, pod: Pod) -> None:
+        """Classify a Pod that is being added. The base class calls this."""
         if pod.is_daemon:
-            self.daemons.saw(pod)
+            self.daemons.observe_pod(pod)
         elif pod.mask is None:
             self.filters.give_mask(pod)
         if DO_NOT_DISRUPT in pod.annotations:
             self.undisruptable.add(pod.uid)
 
     def _drop_stand_in(self, pod: Pod, node: Node) -> None:
+        """Remove the placeholder of a Pod that has now arrived on its node. The base class calls this."""
         for info in [each for each in node.expected if (each.namespace, each.owner()) == (pod.info.namespace, pod.owner)]:
             node.expected.remove(info)
             self.table.remove_pod(info)
@@ -195,6 +205,6 @@ class View(Ledger):
             self.engine.remove_object(WATCHED[resource], obj)
 
     def budgets_of(self, pod: Pod) -> dict[str, int]:
-        """The disruptions that each PodDisruptionBudget of a Pod allows, by ``namespace/name``."""
+        """Return the number of disruptions that each PodDisruptionBudget covering a Pod allows, by ``namespace/name``."""
         names = sorted(self._budget_index.selecting(pod.info.namespace, pod.info.labels)) if self.budgets else ()
-        return {name: (self.budgets[name].get("status") or NOTHING).get("disruptionsAllowed", 0) for name in names}
+        return {name: (self.budgets[name].get("status") or EMPTY).get("disruptionsAllowed", 0) for name in names}

@@ -1,4 +1,7 @@
-"""Expanders choose among the options of a scale-up. Each keeps the options with the lowest score. Upstream: expander/."""
+"""Cluster Autoscaler's expanders, which choose the node group to scale up when several could take the pending Pods.
+
+The expanders run as a chain. Each keeps the options with the lowest score, and a remaining tie is broken at random. Upstream: expander/.
+"""
 
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -13,13 +16,14 @@ from kubesim.kernel.rng import Stream
 from kubesim.report.units import counted
 from kubesim.snapshot.model import some
 
-CPU_PRICE, GIB_PRICE, GPU_PRICE = 0.033174, 0.004446, 0.7  # per hour: what the price expander takes a Pod to be worth
-PREFERRED_CPUS = ((2, 1), (6, 2), (20, 4), (60, 8), (200, 16))  # (nodes of the cluster at most, CPUs); then 32
+CPU_PRICE, GIB_PRICE, GPU_PRICE = 0.033174, 0.004446, 0.7  # hourly prices with which the price expander values a Pod's requests
+# Pairs of (largest cluster size, preferred CPUs per node). Larger clusters prefer 32 CPUs.
+PREFERRED_CPUS = ((2, 1), (6, 2), (20, 4), (60, 8), (200, 16))
 GPU_UNFITNESS = 1000
 
 
 class Option(NamedTuple):
-    """New nodes of one group, the Pods that they would take, and the groups that may share them."""
+    """A possible scale-up: ``node_count`` new nodes of ``group`` for ``pods``. The nodes may be balanced across ``similar`` groups."""
 
     group: Group
     node_count: int
@@ -27,14 +31,14 @@ class Option(NamedTuple):
     similar: Sequence[Group] = ()
 
     def requested(self, resource: str) -> int:
-        """The sum of its Pods' requests."""
+        """Return the sum of the Pods' requests for a resource."""
         return sum(pod.facts.requests.real.get(resource, 0) for pod in self.pods)
 
 
 def choose(
     options: list[Option], expanders: Sequence[str], node_count: int, priorities: Mapping[int, list[str]], stream: Stream
 ) -> tuple[Option, list[str]]:
-    """The winning option, and a phrase for each step that dropped others. ``node_count`` is the size of the cluster."""
+    """Return the winning option, and a phrase for each expander that eliminated others. ``node_count`` is the size of the cluster."""
     scores: dict[str, Callable[[Option], float]] = {
         "least-waste": _waste,
         "least-nodes": lambda option: option.node_count,
@@ -47,15 +51,15 @@ def choose(
     for name in expanders:
         scored = sorted(((scores[name](option), option) for option in options), key=itemgetter(0))
         options = [option for score, option in scored if score == scored[0][0]]
-        if losers := [f"{option.group.name} ({_shown(name, score)})" for score, option in scored[len(options) :]]:
-            steps.append(f"{name} prefers it ({_shown(name, scored[0][0])}) to {some(losers)}")
+        if losers := [f"{option.group.name} ({_format_score(name, score)})" for score, option in scored[len(options) :]]:
+            steps.append(f"{name} prefers it ({_format_score(name, scored[0][0])}) to {some(losers)}")
     best = stream.choice(options)
     if others := [option.group.name for option in options if option is not best]:
         steps.append(f"it was drawn from a tie with {some(others)}")
     return best, steps
 
 
-def _shown(expander: str, score: float) -> str:
+def _format_score(expander: str, score: float) -> str:
     if expander == "priority":
         return "no priority" if score == math.inf else f"priority {-score}"
     if expander in ("least-nodes", "most-pods"):
@@ -64,20 +68,25 @@ def _shown(expander: str, score: float) -> str:
 
 
 def _waste(option: Option) -> float:
-    """The idle share of the new nodes' CPU, plus that of their memory."""
+    """Return the unused fraction of the new nodes' CPU plus the unused fraction of their memory."""
     capacity = capacity_of(option.group.offering.template.node)
     return sum(1 - option.requested(name) / (capacity[name] * option.node_count) for name in ("cpu", "memory") if capacity.get(name))
 
 
 def _price(option: Option, cluster_size: int) -> float:
-    """u * (nodes' price + s) / (Pods' price + s), where s is a small Pod's price and u the distance from a preferred size."""
+    """Return the score of the price expander: unfitness * (price of the nodes + s) / (price of the Pods + s).
+
+    s is the price of a small Pod. The unfitness grows with the distance between the node's size and the preferred size.
+    """
     capacity = capacity_of(option.group.offering.template.node)
     preferred = 1000 * next((cpus for size_max, cpus in PREFERRED_CPUS if cluster_size <= size_max), 32)
     ratio = max(preferred, capacity["cpu"]) / max(min(preferred, capacity["cpu"]), 1)
     unfitness = GPU_UNFITNESS if capacity.get(GPU) else 1 + (ratio - 1) * (1 - math.tanh((option.node_count - 1) / 15))
-    small = 0.5 * CPU_PRICE + 500 / 1024 * GIB_PRICE
-    pods = option.requested("cpu") / 1000 * CPU_PRICE + option.requested("memory") / 2**30 * GIB_PRICE + option.requested(GPU) * GPU_PRICE
-    return unfitness * (option.node_count * option.group.offering.price + small) / (pods + small)
+    small_pod_price = 0.5 * CPU_PRICE + 500 / 1024 * GIB_PRICE
+    pods_price = (
+        option.requested("cpu") / 1000 * CPU_PRICE + option.requested("memory") / 2**30 * GIB_PRICE + option.requested(GPU) * GPU_PRICE
+    )
+    return unfitness * (option.node_count * option.group.offering.price + small_pod_price) / (pods_price + small_pod_price)
 
 
 def _priority(option: Option, priorities: Mapping[int, list[str]]) -> float:

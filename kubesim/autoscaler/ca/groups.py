@@ -1,6 +1,6 @@
-"""Node groups: a pool has one in each of its zones, and its ``min`` and ``max`` apply to all of them together.
+"""Cluster Autoscaler's node groups, and their backoff after a failed scale-up. Upstream: utils/backoff.
 
-Upstream: utils/backoff.
+A pool (a configured type of machine) has one group in each of its zones. The pool's ``min`` and ``max`` limit the sum of those groups.
 """
 
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from kubesim.autoscaler.records import LONG_AGO_NS
 
 @dataclass(eq=False)
 class Group:
-    """Identical nodes. After a failed scale-up it is in back-off."""
+    """A group of identical nodes. ``offering`` gives their pool, zone and capacity type."""
 
     index: int
     name: str
@@ -22,7 +22,7 @@ class Group:
     _failed_ns: int = LONG_AGO_NS
 
     def back_off(self, options: CaOptions, now_ns: int) -> None:
-        """Begin a back-off: twice as long as the last one, unless that is long ago."""
+        """Start a backoff unless one is running. It lasts twice as long as the previous one, up to a limit, if that failure was recent."""
         if now_ns < self.backoff_until_ns:
             return
         is_recent = now_ns - self._failed_ns <= options.node_group_backoff_reset_timeout_ns
@@ -32,7 +32,7 @@ class Group:
 
 
 def make_groups(cloud: Cloud) -> list[Group]:
-    """One group for each pool and zone, of the pool's own capacity type."""
+    """Return one group for each pool and zone. Only the pool's configured capacity type (spot or on-demand) is used."""
     offerings = [each for each in cloud.offerings if each.capacity_type == each.pool.capacity_type]
     pools = [each.pool.name for each in offerings]
     names = [each.pool.name if pools.count(each.pool.name) == 1 else f"{each.pool.name}-{each.zone}" for each in offerings]

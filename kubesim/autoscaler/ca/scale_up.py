@@ -1,6 +1,7 @@
-"""The scale-up decision: which Pods need a node, and what each group could do for them. Nothing is changed.
+"""Cluster Autoscaler's scale-up decision: find the Pods that need a new node, and estimate what each node group could do for them.
 
-Upstream: core/podlistprocessor, core/scaleup/orchestrator.
+Only a ``Trial`` (tentative changes to the autoscaler's copy of the cluster) is modified; ``autoscaler.py`` launches the nodes. Nodes are
+identified by their row in the scheduler's node table. Upstream: core/podlistprocessor, core/scaleup/orchestrator.
 """
 
 from collections import Counter
@@ -26,11 +27,13 @@ AT_MAX, IN_BACKOFF, UNHEALTHY = "max node group size reached", "in backoff after
 TOTAL_FLAGS = {"cpu": "cores-total", "memory": "memory-total"}
 
 
-def unhelped_pods(trial: Trial, draws: Callable[[], Stream]) -> tuple[list[Pod], dict[Pod, int]]:
-    """Pack the unschedulable Pods, and those of nodes being drained, onto existing and upcoming nodes.
+def filter_out_schedulable(trial: Trial, make_stream: Callable[[], Stream]) -> tuple[list[Pod], dict[Pod, int]]:
+    """Pack the unschedulable Pods, and the Pods of nodes being drained, onto existing and upcoming (still starting) nodes.
 
-    Returns the Pods that are left over, and the row of each other. Upstream takes Pods of one priority and nodes in map order, and knows
-    no hint to an upcoming node in the next loop. So each loop packs anew, and a worse packing than the estimate's buys more nodes.
+    Return the Pods that fit nowhere, and the row of each Pod that was placed.
+
+    Upstream visits nodes, and Pods of equal priority, in the random order of a Go map, and does not remember which upcoming node it chose
+    for a Pod. Each loop therefore packs from scratch, and a packing that is worse than the earlier estimate launches extra nodes.
     """
     view = trial.view
     pods = list(view.pending.values())
@@ -39,94 +42,102 @@ def unhelped_pods(trial: Trial, draws: Callable[[], Stream]) -> tuple[list[Pod],
         trial.lift(view.at[row].movable.values(), row)
     if not pods:
         return [], {}
-    stream, rows, phase_of = draws(), view.rows(READY, UPCOMING), view.columns.phase_N.item
+    stream, rows, phase_of = make_stream(), view.rows(READY, UPCOMING), view.columns.phase_N.item
     pods.sort(key=attrgetter("order"))
     stream.shuffle(pods)
     stream.shuffle(rows)
     pods.sort(key=lambda pod: -pod.facts.priority)
     search, placed = trial.search(rows, True), {}
-    refused: set[Hashable] = set()  # once a controller's Pod fits nowhere, its like are not tried
+    refused: set[Hashable] = set()  # once a controller's Pod fits nowhere, equivalent Pods are skipped
     for pod in pods:
-        if refused and pod.owner[0] and view.filters.likeness(pod) in refused:
+        if refused and pod.owner[0] and view.filters.equivalence_key(pod) in refused:
             continue
         if (row := fit_anywhere(trial, pod, search, stream)) >= 0:
             placed[pod] = row
             pod.hint = row if phase_of(row) == READY else -1
         elif pod.owner[0]:
-            refused.add(view.filters.likeness(pod))
+            refused.add(view.filters.equivalence_key(pod))
     return [pod for pod in pods if pod not in placed], placed
 
 
 def is_healthy(options: CaOptions, unready_count: int, node_count: int) -> bool:
-    """Whether few enough nodes of a group or a cluster are unready."""
+    """Return whether the number of unready nodes in a group or a cluster is within the configured limits."""
     return unready_count <= options.ok_total_unready_count or 100 * unready_count <= options.max_total_unready_percentage * node_count
 
 
 def resource_limits(options: CaOptions) -> dict[str, tuple[int, int]]:
-    """The least and the most capacity of the cluster, for the resources that have limits."""
+    """Return the cluster's (minimum, maximum) capacity for each resource that has limits, in millicores and bytes."""
     limits = {"cpu": (options.cores_total, 1000), "memory": (options.memory_total, 2**30)}
     return {name: (low * unit, high * unit) for name, ((low, high), unit) in limits.items() if (low, high) != (0, UNLIMITED)}
 
 
 def total_capacity(nodes: Iterable[Node], resource: str) -> int:
-    """The sum of these nodes' capacities."""
+    """Return the sum of these nodes' capacities of a resource."""
     return sum(capacity_of(node.obj).get(resource, 0) for node in nodes)
 
 
 class ScaleUp:
-    """The limits and options at one moment. ``sizes`` are the nodes of each pool."""
+    """Computes the limits and the scale-up options at one moment. ``sizes`` has the number of nodes in each pool.
+
+    A pool is a configured type of machine. It has one group per zone, and its ``max`` limits the sum of those groups.
+    """
 
     def __init__(self, view: View, groups: Sequence[Group], options: CaOptions, sizes: Mapping[str, int], now_ns: int) -> None:
         self._view, self._groups, self._options, self._sizes, self._now_ns = view, groups, options, sizes, now_ns
-        self._left = {name: high - total_capacity(view.nodes.values(), name) for name, (_, high) in resource_limits(options).items()}
+        self._resources_left = {
+            name: high - total_capacity(view.nodes.values(), name) for name, (_, high) in resource_limits(options).items()
+        }
         self._nodes_left = options.max_nodes_total - len(view.nodes) if options.max_nodes_total else UNLIMITED
-        self._fitting: dict[Group, set[Pod]] = {}  # for each group that can grow, a Pod of each equivalence group that fits
+        self._fitting_samples: dict[Group, set[Pod]] = {}  # for each group that can grow, a Pod of each equivalence group that fits
         self._pod_counts: dict[Group, int] = {}  # all Pods of those equivalence groups
 
     def obstacle(self, group: Group) -> str:
-        """Why a group cannot grow, in upstream's words; "" if it can."""
+        """Return why a group cannot grow, in upstream's words, or "" if it can."""
         columns, capacity = self._view.columns, capacity_of(group.offering.template.node)
-        if self._pool_room([group]) <= 0:
+        if self._nodes_below_pool_max([group]) <= 0:
             return AT_MAX
         if self._now_ns < group.backoff_until_ns:
             return IN_BACKOFF
         phases = columns.phase_N[columns.group_N == group.index]
         if not is_healthy(self._options, int(np.count_nonzero(phases == UNREADY)), len(phases)):
             return UNHEALTHY
-        if exceeded := [name for name, left in self._left.items() if capacity.get(name, 0) > left]:
+        if exceeded := [name for name, left in self._resources_left.items() if capacity.get(name, 0) > left]:
             return f"max cluster {', '.join(exceeded)} limit reached"
         return "max total nodes in cluster reached" if self._nodes_left <= 0 else ""
 
-    def _pool_room(self, groups: Iterable[Group]) -> int:
+    def _nodes_below_pool_max(self, groups: Iterable[Group]) -> int:
         return sum({each.offering.pool.name: each.offering.pool.max - self._sizes[each.offering.pool.name] for each in groups}.values())
 
     def options(self, trial: Trial, pods: Sequence[Pod], stream: Stream) -> list[Option]:
-        """The estimate of each group that can grow and can take any of the Pods."""
-        alike = equivalence_groups(self._view, pods)
-        fits = {group: fitting(trial, alike, group.offering.template) for group in self._groups if not self.obstacle(group)}
-        self._fitting = {group: {pods[0] for pods in own} for group, own in fits.items()}
-        self._pod_counts = {group: sum(map(len, own)) for group, own in fits.items()}
+        """Return a bin-packing estimate for each group that can grow and can take at least one of the Pods."""
+        pod_groups = equivalence_groups(self._view, pods)
+        fits = {group: fitting(trial, pod_groups, group.offering.template) for group in self._groups if not self.obstacle(group)}
+        self._fitting_samples = {group: {pods[0] for pods in fitting_pod_groups} for group, fitting_pod_groups in fits.items()}
+        self._pod_counts = {group: sum(map(len, fitting_pod_groups)) for group, fitting_pod_groups in fits.items()}
         options = []
-        for group, own in fits.items():
-            balances = own and self._options.balance_similar_node_groups
-            similar = [other for other in fits if other is not group and not self._apart(group, other)] if balances else []
+        for group, fitting_pod_groups in fits.items():
+            balances = fitting_pod_groups and self._options.balance_similar_node_groups
+            similar = [other for other in fits if other is not group and not self._why_not_balanced(group, other)] if balances else []
             count_max = min(self._estimate_limits([group, *similar]).values())
-            if own and (packing := pack(trial, own, group.offering.template, count_max, stream)).pods:
+            if fitting_pod_groups and (packing := pack(trial, fitting_pod_groups, group.offering.template, count_max, stream)).pods:
                 options.append(Option(group, *packing, similar))
         return options
 
     def _estimate_limits(self, groups: Sequence[Group]) -> dict[str, int]:
-        """The most nodes of an estimate for these groups, by the setting that says so."""
+        """Return the limits on the number of new nodes for these groups, keyed by the name of the setting that imposes each."""
         return {
-            f"the max of {some(list(dict.fromkeys(each.offering.pool.name for each in groups)))}": self._pool_room(groups),
+            f"the max of {some(list(dict.fromkeys(each.offering.pool.name for each in groups)))}": self._nodes_below_pool_max(groups),
             "max-nodes-total": self._nodes_left,
             "max-nodes-per-scaleup": self._options.max_nodes_per_scaleup or UNLIMITED,
         }
 
-    def _cuts(self, option: Option) -> list[str]:
-        """The limit that gives an option fewer nodes than its Pods need, if one does. Resource limits apply after the estimate."""
+    def _limiting_settings(self, option: Option) -> list[str]:
+        """Return a phrase for the limit that gives an option fewer nodes than its Pods need, or an empty list if no limit does.
+
+        The limits on total CPU and memory are applied after the estimate.
+        """
         capacity = capacity_of(option.group.offering.template.node)
-        totals = {TOTAL_FLAGS[name]: left // capacity[name] for name, left in self._left.items() if capacity.get(name)}
+        totals = {TOTAL_FLAGS[name]: left // capacity[name] for name, left in self._resources_left.items() if capacity.get(name)}
         limits = self._estimate_limits([option.group, *option.similar]) | totals
         setting, count_max = min(limits.items(), key=itemgetter(1))
         if count_max < option.node_count:
@@ -135,35 +146,40 @@ class ScaleUp:
             return [f"{setting} allows no more, which leaves {counted(left_count, 'Pod')}"]
         return []
 
-    def _apart(self, group: Group, other: Group) -> str:
-        """Why a group does not share its scale-up with another that can grow; "" if it does."""
+    def _why_not_balanced(self, group: Group, other: Group) -> str:
+        """Return why a scale-up of ``group`` is not balanced with ``other``, which can grow, or "" if it is."""
         if differing := difference(self._view, group, other, self._options):
             return f"they differ in {differing}"
-        return "" if self._fitting[group] <= self._fitting[other] else "some of the Pods do not fit there"
+        return "" if self._fitting_samples[group] <= self._fitting_samples[other] else "some of the Pods do not fit there"
 
     def describe(self, best: Option, options: Sequence[Option], steps: Sequence[str]) -> str:
-        """Why the best of the last ``options`` won, with the expanders' steps, and why other groups share its nodes or not."""
-        others: dict[tuple[str, str], list[str]] = {}  # by the words before and after their names
-        rivals = {option.group for option in options}
+        """Explain why ``best`` won, and why each other group does or does not share its nodes.
+
+        ``options`` must be the latest result of the method of that name, and ``steps`` are the phrases of the expanders.
+        """
+        others: dict[tuple[str, str], list[str]] = {}  # group names, keyed by the text that goes before and after them
+        groups_with_option = {option.group for option in options}
         for group in self._groups:
-            if group not in self._fitting:
+            if group not in self._fitting_samples:
                 verdict = ("", f" cannot grow: {self.obstacle(group)}")
-            elif group not in rivals:
+            elif group not in groups_with_option:
                 verdict = ("none of the Pods fits on ", "")
             elif group in best.similar:
                 verdict = ("shared with ", "")
             elif group is not best.group and self._options.balance_similar_node_groups:
-                verdict = ("not shared with ", f": {self._apart(best.group, group)}")
+                verdict = ("not shared with ", f": {self._why_not_balanced(best.group, group)}")
             else:
                 continue
             others.setdefault(verdict, []).append(group.name)
         need = f"group {best.group.name} needs {counted(best.node_count, 'node')} for {counted(len(best.pods), 'Pod')}"
-        return "; ".join([need, *self._cuts(best), *steps, *(f"{before}{some(names)}{after}" for (before, after), names in others.items())])
+        return "; ".join(
+            [need, *self._limiting_settings(best), *steps, *(f"{before}{some(names)}{after}" for (before, after), names in others.items())]
+        )
 
-    def deal(self, option: Option, stream: Stream) -> Counter[Group]:
-        """The new nodes by group: cut to the limits, and given one by one to the smallest of the similar groups.
+    def distribute_nodes(self, option: Option, stream: Stream) -> Counter[Group]:
+        """Return the number of new nodes for each group. Nodes go one by one to the smallest similar group, until a limit is reached.
 
-        Of equal ones, the group that was smaller at first gets the node, then the option's own.
+        A tie goes to the group that was smaller at the start, and then to the option's group.
         """
         group_N, similar = self._view.columns.group_N, list(option.similar)
         stream.shuffle(similar)
@@ -171,10 +187,10 @@ class ScaleUp:
         groups = sorted(sizes, key=sizes.__getitem__)
         added: Counter[Group] = Counter()
         by_pool: Counter[str] = Counter()
-        left, count = dict(self._left), min(option.node_count, self._nodes_left)
+        left, count = dict(self._resources_left), min(option.node_count, self._nodes_left)
         while groups and added.total() < count:
             group = min(groups, key=lambda each: sizes[each] + added[each])
-            if by_pool[group.offering.pool.name] >= self._pool_room([group]):
+            if by_pool[group.offering.pool.name] >= self._nodes_below_pool_max([group]):
                 groups[groups.index(group)] = groups[0]  # upstream swaps a full group with the first
                 del groups[0]
                 continue
@@ -186,12 +202,12 @@ class ScaleUp:
         return added
 
     def reasons(self, trial: Trial, pods: Sequence[Pod]) -> list[dict[str, list[str]]]:
-        """For each Pod, what speaks against each group, by the group's name."""
+        """Return, for each Pod, the reasons why each group cannot give it a node, keyed by group name. An empty list means it can."""
         found: list[dict[str, list[str]]] = [{} for _ in pods]
         for group in self._groups:
             mark, obstacle = trial.mark(), self.obstacle(group)
             row = trial.add_node(group.offering.template)
             for reasons, pod in zip(found, pods):
-                reasons[group.name] = list(trial.rejections(pod, [row])) or [obstacle] * bool(obstacle)
+                reasons[group.name] = list(trial.rejections(pod, [row])) or ([obstacle] if obstacle else [])
             trial.undo(mark)
         return found

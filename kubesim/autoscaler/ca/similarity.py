@@ -1,4 +1,7 @@
-"""Which node groups are similar enough to share a scale-up, and what sets two apart. Upstream: processors/nodegroupset."""
+"""Decide whether two node groups are similar enough for ``balance-similar-node-groups`` to split a scale-up between them.
+
+Upstream: processors/nodegroupset.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -31,10 +34,10 @@ IGNORED_BY_PROVIDER = {
 
 
 def difference(view: View, one: Group, other: Group, options: CaOptions) -> str:
-    """The first thing that makes two groups dissimilar; "" if they are similar.
+    """Describe the first difference that makes two groups dissimilar, or return "" if they are similar.
 
-    Similar groups have the same capacity, nearly the same room, and the same labels apart from those that name a place or a group.
-    With ``balancing-label``, only those labels count.
+    Similar groups have the same capacity, nearly the same allocatable and free resources, and the same labels apart from those that name a
+    location or a group. With ``balancing-label``, only the labels that it lists are compared.
     """
     templates = [one.offering.template, other.offering.template]
     nodes = [each.node for each in templates]
@@ -45,18 +48,20 @@ def difference(view: View, one: Group, other: Group, options: CaOptions) -> str:
     provider = options.cloud_provider or _provider_of(labels)
     if provider == "azure" and any(key in labels and labels[key] == other_labels.get(key) for key in AZURE_POOL_LABELS):
         return ""
-    counted = {*labels, *other_labels} - ALWAYS_IGNORED.union(IGNORED_BY_PROVIDER.get(provider, ()), options.balancing_ignore_label)
+    compared_keys = {*labels, *other_labels} - ALWAYS_IGNORED.union(IGNORED_BY_PROVIDER.get(provider, ()), options.balancing_ignore_label)
     allocatable = [node_amounts(node["status"]["allocatable"]) for node in nodes]
     return (
         _amount_difference("capacity", list(map(capacity_of, nodes)), 0, MEMORY_TOLERANCE)
         or _amount_difference("that is allocatable", allocatable, TOLERANCE, TOLERANCE)
         or _amount_difference("that DaemonSets leave free", list(map(view.daemons.free_on, templates)), TOLERANCE, TOLERANCE)
-        or _label_difference(min((key for key in counted if labels.get(key) != other_labels.get(key)), default=""), labels, other_labels)
+        or _label_difference(
+            min((key for key in compared_keys if labels.get(key) != other_labels.get(key)), default=""), labels, other_labels
+        )
     )
 
 
 def _provider_of(labels: Mapping[str, str]) -> str:
-    """The provider whose own labels a node has. A key without a prefix, such as ``lifecycle``, is no sign."""
+    """Infer the cloud provider from a node's labels, or return "". Keys without a prefix, such as ``lifecycle``, are too generic."""
     return next((name for name, keys in IGNORED_BY_PROVIDER.items() if any("/" in key and key in labels for key in keys)), "")
 
 

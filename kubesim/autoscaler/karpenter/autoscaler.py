@@ -1,6 +1,7 @@
-"""Karpenter's provisioning: it batches unschedulable Pods, asks for a decision, and launches the claims.
+"""Karpenter's provisioning loop: collect unschedulable Pods into a batch, schedule the batch, and launch a node for each resulting claim.
 
-Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
+A claim models a NodeClaim. An offering is an instance type in one zone with one capacity type, and a catalogue lists the offerings that one
+NodePool can launch. ``disruption.py`` removes nodes. Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """
 
 from collections.abc import Iterable, Mapping
@@ -8,16 +9,16 @@ from functools import partial
 
 from kubesim.api.meta import name_of
 from kubesim.api.problems import ManifestError, Problem
-from kubesim.autoscaler.base import INTERRUPTED, Autoscaler, pods_text
+from kubesim.autoscaler.base import INTERRUPTED, Autoscaler, describe_pods
 from kubesim.autoscaler.cloud import Cloud, Offering
-from kubesim.autoscaler.drain_rules import Stay
+from kubesim.autoscaler.drain_rules import KeepReason
 from kubesim.autoscaler.environment import Alarm, Environment, next_period
 from kubesim.autoscaler.fleet import Cause
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.disruption import NOMINATION_NS, Disruption
 from kubesim.autoscaler.karpenter.node_pools import read_node_pool
-from kubesim.autoscaler.karpenter.reasons import stall, why_chosen, why_failed, why_passed_over
+from kubesim.autoscaler.karpenter.reasons import stall_warning, why_chosen, why_failed, why_passed_over
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.options import KARPENTER, REGISTRATION_NS_MAX, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, Node, Pod
@@ -27,12 +28,12 @@ from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.types import Object
 
 RETRY_NS = 10 * SECOND
-HIDDEN_NS = 3 * MINUTE  # a sold-out offering is not tried again for this long
-RETRIES_MAX = 30  # of a batch that drew lots, while nothing changes and no node starts
+UNAVAILABLE_NS = 3 * MINUTE  # a sold-out offering is not tried again for this long
+RETRIES_MAX = 30  # retries of a batch that broke a tie at random, while nothing changes and no node starts
 
 
 class Karpenter(Autoscaler):
-    """Pods that are still pending start another batch every 10 s, unless it is bound to decide as the last one did."""
+    """The Karpenter autoscaler. Pods that remain pending are retried every 10 s, unless the retry is certain to give the same result."""
 
     name = KARPENTER
 
@@ -42,16 +43,16 @@ class Karpenter(Autoscaler):
         self.state = State(self.fleet, options, self.warn, self.draws)
         self.disruption = Disruption(self, self.state)
         self._alarm = Alarm(self.kernel, self._close_batch)
-        self._batch_ns = self.kernel.now_ns  # of the last one
-        self._window: tuple[int, int] | None = None  # when the first and the last Pod of the open batch came
+        self._last_batch_ns = self.kernel.now_ns
+        self._window: tuple[int, int] | None = None  # the arrival times of the first and the last Pod of the open batch
         self._retry_count = 0  # batches since anything changed
-        self._failed: set[str] = set()  # the uids of the Pods that the last batch could not place
-        self._has_displaced_pods = self._has_told_stall = False
+        self._failed_uids: set[str] = set()  # the uids of the Pods that the last batch could not place
+        self._has_displaced_pods = self._has_warned_stall = False
         for obj in options.node_pools:
             self.node_pool_changed(None, obj)
 
     def node_pool_changed(self, old: Object | None, new: Object | None) -> None:
-        """A NodePool was added, changed or deleted. One with a wrong value is a warning, and launches nothing."""
+        """Handle an added, updated or deleted NodePool. An invalid NodePool causes a warning and is not used."""
         pool = None
         try:
             pool = None if new is None else read_node_pool(new, self.warnings)
@@ -60,23 +61,23 @@ class Karpenter(Autoscaler):
                 self.warn(f"{problem.message}; Karpenter does not use this NodePool", problem.source)
         self.state.set_node_pool(name_of(new or old or {}), pool)
         for node in self.view.nodes.values():
-            self._initialize(node)
+            self._remove_startup_taints(node)
         self.history.restart()
         self.occupancy_changed(self.kernel.now_ns)
         self.changed()
 
     def node_changed(self, obj: Object) -> None:
-        """A Node was added or changed."""
+        """Handle an added or updated Node."""
         was_starting = name_of(obj) in self.fleet.starting
         super().node_changed(obj)
         node = self.view.nodes[name_of(obj)]
         if was_starting and node.name not in self.fleet.starting:
             self.occupancy_changed(self.kernel.now_ns)
         self.state.note_taints(node)
-        self._initialize(node)
+        self._remove_startup_taints(node)
 
-    def _initialize(self, node: Node) -> None:
-        """Remove the startup taints of a ready node, as its agents would. Only a node that was given can have any."""
+    def _remove_startup_taints(self, node: Node) -> None:
+        """Remove a ready node's startup taints, as its agents would. Nodes that this simulation launches never have any."""
         for pool in self.state.node_pools.values():
             if pool.startup_taints and node.is_ready and (keys := pool.startup_keys(node.obj)):
                 self.warn(f"node {node.name} is taken to be starting, so its startup taints are removed", f"NodePool {pool.name}")
@@ -87,13 +88,13 @@ class Karpenter(Autoscaler):
         return self.state.group_of(node)
 
     def wake(self, has_new_pod: bool) -> None:
-        """A new unschedulable Pod opens a batch, or keeps it open."""
+        """Schedule provisioning and disruption after a change. A new unschedulable Pod opens a batch window, or extends the open one."""
         now_ns, self._retry_count = self.kernel.now_ns, 0
         if has_new_pod:
             self._window = (self._window[0] if self._window else now_ns, now_ns)
             self._alarm.set(self._window_end_ns())
         elif self._window is None and (self.view.pending or self.state.planned or self._has_displaced_pods):
-            self._alarm.set(next_period(self._batch_ns, RETRY_NS, now_ns))
+            self._alarm.set(next_period(self._last_batch_ns, RETRY_NS, now_ns))
         self.disruption.wake()
 
     def _window_end_ns(self) -> int:
@@ -112,9 +113,9 @@ class Karpenter(Autoscaler):
         return batch
 
     def provision(self) -> None:
-        """Decide about one batch, and launch its claims."""
+        """Schedule one batch of pending Pods, and launch its claims."""
         state, now_ns = self.state, self.kernel.now_ns
-        self._batch_ns, self._window, self.is_awake = now_ns, None, False
+        self._last_batch_ns, self._window, self.is_awake = now_ns, None, False
         if not (self.adds_nodes and self.may_act()):
             return
         if not (self.view.pending or state.planned or state.displaced_pods()):
@@ -128,23 +129,23 @@ class Karpenter(Autoscaler):
             passed_over = {claim: why_passed_over(batch, claim) for claim in batch.claims}
         chosen = {pod: self.view.at[row] for pod, row in batch.placed.items()}
         for claim in batch.claims:
-            if node := self.launch(claim, f"for {pods_text(claim.pods)}", passed_over[claim]):
+            if node := self.launch(claim, f"for {describe_pods(claim.pods)}", passed_over[claim]):
                 chosen.update(dict.fromkeys(claim.pods, node))
         self.check_limits(batch.claims)
         self._nominate(chosen)
-        is_final = batch.topology is None and not batch.supply.limits
-        state.hopeless = {pod.uid for pod in batch.failed if is_final}
+        is_final = batch.topology is None and not batch.supply.limits  # otherwise, removing a node might help a failed Pod
+        state.unplaceable_uids = {pod.uid for pod in batch.failed if is_final}
         self._has_displaced_pods = any(pod.node is not None for pod in (*chosen, *batch.failed))
         self._plan_retry(batch)
 
     def _plan_retry(self, batch: Batch) -> None:
-        """Solve again where that may give another answer: beside the new nodes, after a tie between domains, or after a stock-out."""
-        is_random = batch.topology is not None and batch.topology.has_drawn
+        """Schedule another batch if it may decide differently: after launches, after a random tie-break, or when a stock-out ends."""
+        is_random = batch.topology is not None and batch.topology.has_broken_tie
         self._retry_count += 1
         if batch.claims or (is_random and (self.fleet.starting or self._retry_count < RETRIES_MAX)):
             self._alarm.set(self.kernel.now_ns + RETRY_NS)
-        elif not self._has_told_stall and not self.fleet.starting and (message := stall(batch)):
-            self._has_told_stall = True
+        elif not self._has_warned_stall and not self.fleet.starting and (message := stall_warning(batch)):
+            self._has_warned_stall = True
             self.warn(message)
         for offering, until_ns in self.state.hidden_ns.items() if batch.failed else ():
             self._alarm.set(until_ns, offering.stock_outs > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX)
@@ -152,68 +153,74 @@ class Karpenter(Autoscaler):
     def _report_failures(self, batch: Batch) -> None:
         self.check_pools(batch.failed)
         for pod in batch.failed if self.environment.records_events else ():
-            if pod.uid not in self._failed and pod.node is None:
-                self.tell(pod.uid, pod, "Warning", "FailedScheduling", f"Failed to schedule pod, {why_failed(batch, pod)}")
-        self._failed = {pod.uid for pod in batch.failed}
+            if pod.uid not in self._failed_uids and pod.node is None:
+                self.record_event(pod.uid, pod, "Warning", "FailedScheduling", f"Failed to schedule pod, {why_failed(batch, pod)}")
+        self._failed_uids = {pod.uid for pod in batch.failed}
 
     def check_limits(self, claims: Iterable[Claim]) -> None:
         """Warn of each limit that the nodes exceed after these claims were launched."""
         for catalogue in dict.fromkeys(claim.catalogue for claim in claims if claim.catalogue.pool.limits):
-            staying = self.state.left(catalogue)
-            for name in (name for name, left in self.state.left(catalogue, counts_deleting=True).items() if left < 0):
-                cause = "it is checked only once for each batch" if staying[name] < 0 else "nodes that are being removed do not count"
+            without_deleting = self.state.remaining_limits(catalogue)
+            for name in (name for name, left in self.state.remaining_limits(catalogue, counts_deleting=True).items() if left < 0):
+                cause = (
+                    "it is checked only once for each batch" if without_deleting[name] < 0 else "nodes that are being removed do not count"
+                )
                 self.warn(f"spec.limits.{name} was exceeded, as with the real Karpenter: {cause}", f"NodePool {catalogue.pool.name}")
 
     def _nominate(self, chosen: dict[Pod, Node]) -> None:
+        """Record the node chosen for each Pod, and protect those nodes from disruption for ``NOMINATION_NS``."""
         for node in {*self.state.planned.values(), *chosen.values()}:
             if self.view.at.get(node.row) is node:
                 self.view.columns.held_ns_N[node.row] = self.kernel.now_ns + NOMINATION_NS
         self.state.planned = {pod.uid: node for pod, node in chosen.items() if pod.node is None}
         for pod, node in chosen.items() if self.environment.records_events else ():
             if pod.node is None:
-                self.tell(pod.uid, pod, "Normal", "Nominated", f"Pod should schedule on: node/{node.name}")
+                self.record_event(pod.uid, pod, "Normal", "Nominated", f"Pod should schedule on: node/{node.name}")
         self.disruption.wake()
 
     def launch(self, claim: Claim, reason: str, passed_over: Mapping[str, str] | None = None) -> Node | None:
-        """Launch the cheapest of a claim's choices that the cloud has, in any of its equally cheap zones."""
+        """Launch the cheapest available offering of a claim, in a random one of its equally cheap zones. Return None if none is available.
+
+        ``passed_over`` explains why each earlier NodePool was not used, by name.
+        """
         choices = [claim.catalogue.choices[index] for index in claim.choices_C.nonzero()[0].tolist()]
         while choices := [each for each in choices if self.state.is_available(each.offering)]:
             first = choices[0].offering
             equal = [each for each in choices if each.offering.pool is first.pool and each.offering.price == first.price]
             offering, template = self.stream.choice([each for each in equal if each.offering.capacity_type == first.capacity_type])
             if not offering.stock_outs:
-                timed_out = partial(self._hide, offering)
+                timed_out = partial(self._mark_unavailable, offering)
                 cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues, passed_over or {}))
                 node = self.fleet.launch(offering, template, cause, REGISTRATION_NS_MAX, timed_out)
                 self.view.columns.group_N[node.row] = claim.catalogue.index
                 return node
             self.fleet.failed(offering, "sold out")
             self.environment.event(None, "Warning", "InsufficientCapacityError", f"{offering} is sold out")
-            self._hide(offering)
+            self._mark_unavailable(offering)
         self.wake(True)
         return None
 
-    def _hide(self, offering: Offering) -> None:
-        self.state.hidden_ns[offering] = self.kernel.now_ns + HIDDEN_NS
+    def _mark_unavailable(self, offering: Offering) -> None:
+        self.state.hidden_ns[offering] = self.kernel.now_ns + UNAVAILABLE_NS
         self.changed()
 
     def interrupt(self, node: Node, notice_ns: int) -> None:
-        """Drain the node during its notice, while a replacement starts."""
+        """Handle a spot interruption: drain the node during the notice period, while a replacement starts."""
         super().interrupt(node, notice_ns)
         if self.view.phase(node) != DELETING and self.view.columns.group_N[node.row] >= 0:
             self.disruption.force(node, INTERRUPTED)
 
-    def managed_stay(self, node: Node) -> Stay:
+    def managed_keep_reason(self, node: Node) -> KeepReason:
         """See ``Disruption.why_stays``."""
         return self.disruption.why_stays(node)
 
-    def why_stays(self, name: str) -> Stay:
-        """As for any autoscaler, with the NodePools as they are now."""
+    def why_stays(self, name: str) -> KeepReason:
+        """Bring the NodePools' state up to date, and return why a node has not been removed."""
         self.state.refresh(self.kernel.now_ns)
         return super().why_stays(name)
 
     def why_no_node(self, pod: Pod) -> str:
-        """The upcoming node that the Pod waits for, or what speaks against each NodePool."""
+        """Name the starting node that the Pod waits for, or explain why each NodePool cannot give it a node."""
         self.state.refresh(self.kernel.now_ns)
         with Trial(self.view) as trial:
             batch = self._solve(trial)

@@ -1,7 +1,10 @@
-"""The provisioning decision: put each Pod on an existing node, else on a claim of this batch, else on a new claim.
+"""Karpenter's scheduler: put each Pod of a batch on an existing node, else on a claim of this batch, else on a new claim.
 
-Only the trial is changed. Dimension key: N rows of the node table, C choices of a catalogue.
-Upstream: provisioning/scheduling/scheduler.go.
+A claim is a node to launch. A catalogue lists the *choices* of one NodePool: the combinations of instance type, zone and capacity type that
+it can launch. A variant is a Pod's requirements after some preferences were dropped. Nothing is launched here: only the ``Trial``
+(tentative changes to the autoscaler's copy of the cluster) is modified.
+
+Dimension key: N rows of the node table, C choices of a catalogue. Upstream: provisioning/scheduling/scheduler.go.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -25,12 +28,12 @@ from kubesim.scheduler.state import Requirement, Taint
 
 
 class Supply(NamedTuple):
-    """What a batch can use.
+    """The NodePools that a batch can launch from, and the soft taints that it must respect.
 
     Attributes:
-        catalogues: In the order in which they are tried.
-        limits: What is left of each NodePool's limits. The batch uses it up.
-        soft_taints: The PreferNoSchedule taints of existing and upcoming nodes, by row.
+        catalogues: One for each NodePool, in the order in which they are tried.
+        limits: The remaining limits of each NodePool. The batch subtracts its claims from them.
+        soft_taints: The PreferNoSchedule taints of existing and starting nodes, by row.
     """
 
     catalogues: Sequence[Catalogue]
@@ -39,7 +42,13 @@ class Supply(NamedTuple):
 
 
 class Attempt(NamedTuple):
-    """One variant of a Pod. ``filtered`` is what the scheduler's filters see, and ``mask`` is None unless node rules and amounts decide."""
+    """An attempt to place one variant of a Pod.
+
+    Attributes:
+        filtered: The Pod, rewritten for this variant, that is given to the scheduler's filters.
+        mask: The nodes that its selector, node affinity and tolerations allow. None if it must go through all filters.
+        constraints: The topology spread and Pod affinity rules that apply to it.
+    """
 
     pod: Pod
     variant: Variant
@@ -49,55 +58,58 @@ class Attempt(NamedTuple):
 
 
 class Batch:
-    """One run of Karpenter's scheduler. ``topology`` is None if no Pod has or meets any such rule.
+    """One run of Karpenter's scheduler. ``topology`` is None if no spread constraint or Pod affinity applies to any of the Pods.
 
     Attributes:
         claims: The nodes to launch.
-        openers: The attempt for which each claim was made.
-        placed: The row of each Pod that fits on an existing or upcoming node.
+        openers: The attempt for which each claim was created.
+        placed: The row of each Pod that fits on an existing or starting node.
         failed: The Pods that fit nowhere.
-        refusals: For a Pod and a NodePool, the constraint that last kept an offering that fits from being launched.
+        refusals: By Pod and catalogue, the last topology constraint that prevented a new claim although the Pod would have fitted.
     """
 
     def __init__(self, trial: Trial, pods: Sequence[Pod], supply: Supply, relaxations: Relaxations, topology: Topology | None) -> None:
         self.trial, self.supply, self.topology = trial, supply, topology
         self._pods, self._relaxations, self._filters = pods, relaxations, trial.view.filters
         self.claims: list[Claim] = []
-        self.openers: dict[Claim, Attempt] = {}
+        self.first_attempts: dict[Claim, Attempt] = {}
         self.placed: dict[Pod, int] = {}
         self.failed: list[Pod] = []
         self.refusals: dict[tuple[Pod, Catalogue], Constraint] = {}
 
     def solve(self, search_of: Callable[[Pod], Search], gives_up: Callable[[list[Claim]], bool] | None = None) -> None:
-        """Place the Pods, the largest first, on the rows of their searches or on claims. Stops once it ``gives_up`` on the claims."""
+        """Place the Pods, the largest first. Failed Pods are retried for as long as others get placed.
+
+        ``search_of(pod)`` gives the existing nodes to try. ``gives_up(claims)`` can return True to stop early.
+        """
         waiting = sorted(self._pods, key=attrgetter("order"))
-        is_plain = self.topology is None and not self.supply.soft_taints
+        has_no_extra_rules = self.topology is None and not self.supply.soft_taints
         while waiting:
             self.failed = []
             for pod in waiting:
-                search, is_simple = search_of(pod), is_plain and pod.is_simple
+                search, is_simple = search_of(pod), has_no_extra_rules and pod.is_simple
                 if is_simple and (row := self.trial.fit(pod, search)) >= 0:
                     self.placed[pod] = row
-                elif not self._add(pod, None if is_simple else search):
+                elif not self._place_pod(pod, None if is_simple else search):
                     self.failed.append(pod)
                 elif gives_up is not None and gives_up(self.claims):
                     return
-            if len(self.failed) == len(waiting) or (is_plain and all(map(self._filters.rule_mask, self.failed))):
-                return  # the places of other Pods cannot help these
+            if len(self.failed) == len(waiting) or (has_no_extra_rules and all(map(self._filters.rule_mask, self.failed))):
+                return  # no progress was made, or the placement of other Pods cannot help the failed ones
             waiting = self.failed
 
     def last_attempt(self, pod: Pod) -> Attempt:
-        """The Pod without any of its preferences."""
-        return self._attempt(pod, self._relaxations.of(pod)[-1])
+        """Return the attempt for the Pod's last variant, in which all preferences are dropped."""
+        return self._make_attempt(pod, self._relaxations.of(pod)[-1])
 
-    def _attempt(self, pod: Pod, variant: Variant) -> Attempt:
+    def _make_attempt(self, pod: Pod, variant: Variant) -> Attempt:
         filtered = self._relaxations.for_filters(pod, variant)
         constraints = () if self.topology is None else self.topology.constraints(pod, variant)
         return Attempt(pod, variant, filtered, self._filters.rule_mask(filtered), constraints)
 
-    def _add(self, pod: Pod, search: Search | None) -> bool:
+    def _place_pod(self, pod: Pod, search: Search | None) -> bool:
         for variant in self._relaxations.of(pod):
-            attempt = self._attempt(pod, variant)
+            attempt = self._make_attempt(pod, variant)
             if (search is not None and self._add_to_node(attempt, search)) or self._add_to_claim(attempt):
                 return True
         return False
@@ -113,8 +125,8 @@ class Batch:
         if mask is None or closed_rows or attempt.constraints:
             open_N = self._allowed_N(attempt).copy()
             open_N[closed_rows] = False
-            for group, asker in attempt.constraints:
-                allowed_N = group.open_N(asker)
+            for group, incoming in attempt.constraints:
+                allowed_N = group.open_N(incoming)
                 open_N = open_N[: len(allowed_N)] & allowed_N
             mask = Mask(open_N)
         if (row := search.find(pod, mask, attempt.mask is not None)) < 0:
@@ -133,40 +145,43 @@ class Batch:
 
     def _add_to_claim(self, attempt: Attempt) -> bool:
         for claim in self.claims if attempt.mask is None else ():
-            claim.show(self.trial, claim.choices_C)
+            claim.add_to_trial(self.trial, claim.choices_C)
         allowed_N = self._allowed_N(attempt)
         catalogues = (each for each in self.supply.catalogues if not each.soft_taints or attempt.variant.tolerates(each.soft_taints))
         allowed = {catalogue: allowed_N[catalogue.rows_C] for catalogue in catalogues}
         self.claims.sort(key=lambda claim: len(claim.pods))
         for claim in self.claims:
-            if claim.catalogue in allowed and self._join(claim, attempt, allowed[claim.catalogue], allowed_N):
+            if claim.catalogue in allowed and self._try_claim(claim, attempt, allowed[claim.catalogue], allowed_N):
                 return True
         for catalogue, allowed_C in allowed.items():
             claim = Claim(catalogue, self.within_limits_C(catalogue))
-            if self._join(claim, attempt, allowed_C, allowed_N):
-                self.openers[claim] = attempt
-                self._charge(claim)
+            if self._try_claim(claim, attempt, allowed_C, allowed_N):
+                self.first_attempts[claim] = attempt
+                self._register_claim(claim)
                 return True
         return False
 
-    def _join(self, claim: Claim, attempt: Attempt, allowed_C: Flags, allowed_N: Flags) -> bool:
-        """Add a Pod to a claim if it fits."""
-        choices_C, requirements = claim.holding(attempt.pod, allowed_C), claim.requirements
+    def _try_claim(self, claim: Claim, attempt: Attempt, allowed_C: Flags, allowed_N: Flags) -> bool:
+        """Add a Pod to a claim if it fits, and return whether it did."""
+        choices_C, requirements = claim.choices_fitting(attempt.pod, allowed_C), claim.requirements
         if choices_C is not None and self.topology is not None:
-            choices_C, requirements = self._in_domains(self.topology, claim, attempt, choices_C)
+            choices_C, requirements = self._narrow_to_domains(self.topology, claim, attempt, choices_C)
         if choices_C is None or not claim.catalogue.has_min_values(choices_C):
             return False
-        if attempt.mask is None and claim.pods and not claim.passes(self.trial, attempt.filtered, choices_C, allowed_N):
+        if attempt.mask is None and claim.pods and not claim.passes_filters(self.trial, attempt.filtered, choices_C, allowed_N):
             return False
         claim.add(self.trial, attempt.pod, choices_C, requirements)
         if self.topology is not None:
             self.topology.add_to_claim(attempt.pod, claim)
         return True
 
-    def _in_domains(self, topology: Topology, claim: Claim, attempt: Attempt, choices_C: Flags) -> tuple[Flags | None, Requirements]:
-        """The choices in the domains that the Pod's constraints pick, or None; and what the claim requires with the Pod."""
+    def _narrow_to_domains(self, topology: Topology, claim: Claim, attempt: Attempt, choices_C: Flags) -> tuple[Flags | None, Requirements]:
+        """Restrict ``choices_C`` to the topology domains that the Pod's constraints pick.
+
+        Return the remaining choices (None if a constraint rejects the claim), and the claim's requirements with the Pod added.
+        """
         catalogue, requirements = claim.catalogue, claim.requirements.plus(attempt.variant.node_term)
-        if attempt.pod.facts.has_claims:  # the zones of its volumes
+        if attempt.pod.facts.has_claims:  # restrict the claim to the zones of the Pod's volumes
             zones = catalogue.values(ZONE, self._allowed_N(attempt)[catalogue.rows_C])
             if len(zones) < len(catalogue.values(ZONE)):
                 requirements = requirements.plus([Requirement(ZONE, "In", tuple(zones))])
@@ -176,7 +191,7 @@ class Batch:
             for constraint in attempt.constraints:
                 key = constraint.group.rule.key
                 if narrowed.get(key) != requirements.get(key):
-                    choices_C = choices_C & catalogue.among_C(key, tuple(narrowed.listed(key) or ()))
+                    choices_C = choices_C & catalogue.among_C(key, tuple(narrowed.listed_values(key) or ()))
                     refusal = refusal or (None if choices_C.any() else constraint)
             if refusal is None:
                 return choices_C, narrowed
@@ -185,14 +200,14 @@ class Batch:
         return None, requirements
 
     def within_limits_C(self, catalogue: Catalogue) -> Flags:
-        """The available choices that are no larger than what is left of the NodePool's limits."""
+        """Return the available choices whose capacity is within the NodePool's remaining limits."""
         choices_C: Flags = catalogue.available_C
         for name, left in self.supply.limits.get(catalogue.pool.name, {}).items():
             choices_C = choices_C & (catalogue.capacity[name] <= left)
         return choices_C
 
-    def _charge(self, claim: Claim) -> None:
-        """A new claim counts against the limits with the largest of its choices. Upstream does not count it against ``nodes``."""
+    def _register_claim(self, claim: Claim) -> None:
+        """Add a new claim, and subtract its largest choice from the limits. As upstream, the limit ``nodes`` is not reduced."""
         self.claims.append(claim)
         left = self.supply.limits.get(claim.catalogue.pool.name, {})
         for name in left.keys() - {NODE_COUNT}:

@@ -1,6 +1,8 @@
-"""What a NodePool can launch. Each choice is in the view as a probe: a fresh node that the scheduler's filters can be asked about.
+"""A ``Catalogue`` lists the kinds of node that one Karpenter NodePool can launch.
 
-Dimension key: C choices, cheapest first.
+The simulated cloud has *offerings*: a ``Pool`` (an instance type) in one zone with one capacity type. A *choice* is an offering that
+satisfies the NodePool, with the NodePool's labels and taints. For each choice, the autoscaler's copy of the cluster (``View``) has a
+*probe*, a placeholder node on which the scheduler's filters can be run. Dimension key: C choices, cheapest first.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -40,7 +42,8 @@ PROVIDER_LABELS = (
     "node.kubernetes.io/",
     "kubernetes.io/",
 )
-OPTIONAL_PARTS = ("instance-gpu-", "instance-accelerator-", "instance-local-nvme", "sku-gpu-", "windows-build")  # of labels of some types
+# Substrings of the labels that only instance types with a certain feature have.
+OPTIONAL_FEATURE_LABELS = ("instance-gpu-", "instance-accelerator-", "instance-local-nvme", "sku-gpu-", "windows-build")
 NODE_GROUP_LABELS = frozenset(("eks.amazonaws.com/nodegroup", "cloud.google.com/gke-nodepool", "kubernetes.azure.com/agentpool"))
 MACHINE_LABELS = ("kubernetes.io/", "beta.kubernetes.io/", "node.kubernetes.io/", "karpenter.", "nvidia.com/", "kubesim.dev/")
 LABEL_SETS_MAX = 64
@@ -54,19 +57,25 @@ class Choice(NamedTuple):
 
     @property
     def is_too_slow(self) -> bool:
-        """Whether Karpenter gives its nodes up before they register."""
+        """Whether provisioning takes so long that Karpenter abandons the node before it registers."""
         return self.offering.provision_time_ns > REGISTRATION_NS_MAX
 
 
-class Room(NamedTuple):
-    """What a fresh node has left beside its DaemonSets' Pods. ``amounts`` is by column."""
+class FreeResources(NamedTuple):
+    """The resources that a new node has left after its DaemonSet Pods. ``amounts`` is keyed by the node table's resource column."""
 
     pod_count: int
     amounts: Mapping[int, int]
 
 
 class Selection(NamedTuple):
-    """What a NodePool makes of the cloud: its choices, each other offering with a label that excludes it, and all offerings' labels."""
+    """The result of matching the cloud's offerings against a NodePool.
+
+    Attributes:
+        choices: The offerings that satisfy the NodePool.
+        excluded: Each other offering, with the key of a label that excludes it.
+        labels: The labels of every offering.
+    """
 
     choices: list[Choice]
     excluded: dict[Offering, str]
@@ -74,7 +83,7 @@ class Selection(NamedTuple):
 
 
 class Catalogue:
-    """The choices of one NodePool, as arrays. ``index`` is its number in ``Columns.group_N``."""
+    """The choices of one NodePool, as arrays. ``index`` identifies the NodePool in the per-node array ``Columns.group_N``."""
 
     def __init__(self, view: View, pool: NodePool, index: int, selection: Selection, now_ns: int) -> None:
         self.pool, self.index, self._view, self._selection = pool, index, view, selection
@@ -90,86 +99,91 @@ class Catalogue:
         self.available_C = np.ones(len(self.choices), bool)
         capacities = [{**capacity_of(each.template.node), NODE_COUNT: 1} for each in self.choices]
         self.capacity = {name: np.array([each.get(name, 0) for each in capacities], np.int64) for name in pool.limits}
-        self.pod_room_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
+        self.free_pod_slots_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
         self.shared_gpus = None if view.filters.gpu_room is None else view.table.gpus
         self.gpu_column = -1 if self.shared_gpus is None else view.table.column(GPU)
-        self._room: dict[int, Any] = {}
-        self._open_sized: dict[int, NodeTemplate] = {}
+        self._free_by_column: dict[int, Any] = {}
+        self._largest_templates: dict[int, NodeTemplate] = {}
         self._domains: dict[str, set[str]] = {}
-        self._among: dict[tuple[str, tuple[str, ...]], Any] = {}
+        self._among_cache: dict[tuple[str, tuple[str, ...]], Any] = {}
 
     def close(self) -> None:
-        """Take the probes out of the view."""
+        """Remove the probes from the view."""
         for probe in self._probes:
             self._view.remove_node(probe.name)
 
-    def room_C(self, column: int) -> Any:
-        """What each choice has left of a resource beside its DaemonSets' Pods."""
-        if column not in self._room:
+    def free_C(self, column: int) -> Any:
+        """Return how much of the resource in ``column`` each choice has left after its DaemonSet Pods."""
+        if column not in self._free_by_column:
             table = self._view.table
-            self._room[column] = table.allocatable_NR[self.rows_C, column] - table.used_NR[self.rows_C, column]
-        return self._room[column]
+            self._free_by_column[column] = table.allocatable_NR[self.rows_C, column] - table.used_NR[self.rows_C, column]
+        return self._free_by_column[column]
 
     def domain_C(self, key: str) -> Any:
-        """Each choice's value of a label, as a number; 0 where it has none."""
+        """Return the id of each choice's value of a label, or 0 where the label is absent."""
         return self._view.table.label_column(key).ids_N[self.rows_C]
 
     def values(self, key: str, choices_C: Any = slice(None)) -> list[str]:
-        """The values that these choices have for a label."""
+        """Return the distinct values that these choices have for a label, sorted."""
         values = self._view.table.label_column(key).values
         return sorted(filter(None, map(values.__getitem__, np.unique(self.domain_C(key)[choices_C]).tolist())))
 
     def among_C(self, key: str, values: tuple[str, ...]) -> Any:
-        """The choices whose label has one of these values."""
-        if (key, values) not in self._among:
-            self._among[key, values] = np.array([labels_of(each.template.node).get(key) in values for each in self.choices], bool)
-        return self._among[key, values]
+        """Return a mask of the choices whose label ``key`` has one of these values."""
+        if (key, values) not in self._among_cache:
+            self._among_cache[key, values] = np.array([labels_of(each.template.node).get(key) in values for each in self.choices], bool)
+        return self._among_cache[key, values]
 
     def domains(self, key: str) -> set[str]:
-        """The topology domains that the NodePool adds: the values that it lists or allows of any offering, even if it cannot launch it."""
+        """Return the topology domains that the NodePool contributes for a label.
+
+        These are the values that its requirements list, and the values of any offering that they allow, even if it cannot be launched.
+        """
         if key not in self._domains:
             offered = {labels[key] for labels in self._selection.labels if key in labels}
-            allowed = {value for value in offered if self.requirements.allows(key, value)}.union(self.requirements.listed(key) or ())
+            allowed = {value for value in offered if self.requirements.allows(key, value)}.union(self.requirements.listed_values(key) or ())
             self._domains[key] = set() if self.pool.is_static or key == NODE_POOL_LABEL else allowed
         return self._domains[key]
 
     def has_min_values(self, choices_C: Any) -> bool:
-        """Whether these choices are as varied as the NodePool demands."""
+        """Return whether these choices have as many distinct label values as the NodePool's ``minValues`` demand."""
         return all(np.count_nonzero(np.unique(self.domain_C(key)[choices_C])) >= count for key, count in self.pool.min_values.items())
 
-    def open_sized(self, choice: int) -> NodeTemplate:
-        """A choice with the largest amounts of all choices: the node of a claim, whose size is still open."""
-        if choice not in self._open_sized:
+    def largest_template(self, choice: int) -> NodeTemplate:
+        """Return a choice's node template with the largest resources of all choices. It represents a claim whose size is undecided."""
+        if choice not in self._largest_templates:
             template = self._templates[choice]
-            self._open_sized[choice] = replace(template, node={**template.node, "status": {"allocatable": self._largest}})
-        return self._open_sized[choice]
+            self._largest_templates[choice] = replace(
+                template, node={**template.node, "status": {"allocatable": self._largest_allocatable}}
+            )
+        return self._largest_templates[choice]
 
     @cached_property
-    def _largest(self) -> dict[str, str]:
+    def _largest_allocatable(self) -> dict[str, str]:
         sizes = [each.template.node["status"]["allocatable"] for each in self.choices]
         names = dict.fromkeys(name for size in sizes for name in size)
         return {name: max((size[name] for size in sizes if name in size), key=partial(amount_of, name)) for name in names}
 
     @cached_property
-    def excluded(self) -> list[tuple[Offering, str, Room]]:
-        """The other offerings, cheapest first: each with a label that excludes it, and its room."""
+    def excluded(self) -> list[tuple[Offering, str, FreeResources]]:
+        """(offering, label key that excludes it, free resources) for each offering that the NodePool rejects, cheapest first."""
         by_price = sorted(self._selection.excluded.items(), key=lambda pair: pair[0].price)
-        return [(offering, key, self._room_on(offering.template)) for offering, key in by_price]
+        return [(offering, key, self._free_on(offering.template)) for offering, key in by_price]
 
     @cached_property
-    def padded(self) -> list[tuple[int, str, Room]]:
-        """The choices that keep room for a DaemonSet that would not run on them: each with such a DaemonSet, and its real room."""
+    def padded(self) -> list[tuple[int, str, FreeResources]]:
+        """(choice, DaemonSet, true free resources) for each choice that reserves resources for a DaemonSet that would not run on it."""
         daemons, found = self._view.daemons, []
         for index, (choice, template) in enumerate(zip(self.choices, self._templates)):
-            own = set(map(_owner_key, daemons.on(choice.template)))
-            if absent := [pod for pod in daemons.on(template) if _owner_key(pod) not in own]:
+            real_owners = set(map(_owner_key, daemons.on(choice.template)))
+            if absent := [pod for pod in daemons.on(template) if _owner_key(pod) not in real_owners]:
                 largest = min(absent, key=attrgetter("order"))
-                found.append((index, _owner_key(largest), self._room_on(choice.template)))
+                found.append((index, _owner_key(largest), self._free_on(choice.template)))
         return found
 
-    def _room_on(self, template: NodeTemplate) -> Room:
+    def _free_on(self, template: NodeTemplate) -> FreeResources:
         free, columns = self._view.daemons.free_on(template), self._view.table.columns
-        return Room(free.get("pods", 0), {columns.find(name): amount for name, amount in free.items()})
+        return FreeResources(free.get("pods", 0), {columns.find(name): amount for name, amount in free.items()})
 
 
 def _owner_key(pod: Pod) -> str:
@@ -181,7 +195,7 @@ def _launch_order(offering: Offering) -> tuple[float, bool, str]:
 
 
 def _with_daemons_of_type(view: View, choices: Sequence[Choice]) -> list[NodeTemplate]:
-    """Upstream keeps room for each DaemonSet that matches an instance type in any zone or as any capacity type."""
+    """Return the choices' templates. As upstream, each reserves resources for every DaemonSet that matches any choice of its type."""
     by_type: dict[str, dict[Pod, None]] = {}
     for offering, template in choices:
         by_type.setdefault(offering.pool.name, {}).update(dict.fromkeys(view.daemons.on(template)))
@@ -192,30 +206,31 @@ def select(
     pool: NodePool,
     pools: Sequence[NodePool],
     offerings: Sequence[Offering],
-    wanted: Mapping[str, Collection[str]],
+    requested_values: Mapping[str, Collection[str]],
     warn: Callable[[str, str], object],
 ) -> Selection:
-    """The offerings that satisfy a NodePool, one of ``pools``.
+    """Match the cloud's offerings against ``pool``. ``pools`` are all NodePools.
 
-    A requirement on a custom label that no offering has gives the node that label: each value that it lists, or that Pods have ``wanted``.
+    A requirement on a custom label that no offering has adds that label to the node. There is then one choice for each value that the
+    requirement lists, or that pending Pods ask for (``requested_values``).
     """
-    nodes = [_bare_node(offering, pools) for offering in offerings]
+    nodes = [_base_node(offering, pools) for offering in offerings]
     known = {key for node in nodes for key in labels_of(node)} | {NODE_POOL_LABEL, *pool.labels}
     custom = [each for each in pool.requirements if each.key not in known and not each.key.startswith(PROVIDER_LABELS)]
     choices, excluded = [], {}
-    lacking: dict[str, dict[str, None]] = {}  # by a provider's label, the pools whose use depends on its missing value
-    for extra, (offering, node) in product(islice(_label_sets(custom, wanted), LABEL_SETS_MAX), zip(offerings, nodes)):
+    lacking: dict[str, dict[str, None]] = {}  # by required provider label: the names of the pools that lack it
+    for extra, (offering, node) in product(islice(_label_sets(custom, requested_values), LABEL_SETS_MAX), zip(offerings, nodes)):
         labels = {**extra, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
         missing = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
         rest = (each for each in (*pool.requirements, *of_labels(pool.labels)) if each not in missing)
         if unmet := next((each.key for each in rest if not each.matches(labels.get(each.key))), None):
             excluded[offering] = unmet
             continue
-        doubtful = [each.key for each in missing if not (_is_optional(each.key, known) and each.matches(None))]
-        for key in doubtful:
+        unverified_keys = [each.key for each in missing if not (_is_optional(each.key, known) and each.matches(None))]
+        for key in unverified_keys:
             lacking.setdefault(key, {})[offering.pool.name] = None
-        if not any(_is_optional(key, known) for key in doubtful):
-            choices.append(Choice(offering, replace(offering.template, node=_node_of(pool, node, labels))))
+        if not any(_is_optional(key, known) for key in unverified_keys):
+            choices.append(Choice(offering, replace(offering.template, node=_registered_node(pool, node, labels))))
     for key, names in sorted(lacking.items()):
         warn(f"{_effect_of_missing(key, names, known)}; give the pools that label", f"NodePool {pool.name}")
     if not choices:
@@ -224,16 +239,16 @@ def select(
     return Selection(choices, {each: key for each, key in excluded.items() if each not in chosen}, list(map(labels_of, nodes)))
 
 
-def _node_of(pool: NodePool, bare: Object, labels: Mapping[str, str]) -> Object:
-    """The node as it registers, with Karpenter's own labels and the old keys that the cloud sets too."""
+def _registered_node(pool: NodePool, base: Object, labels: Mapping[str, str]) -> Object:
+    """Return the node as it registers, with Karpenter's labels and the deprecated label keys that the cloud also sets."""
     registered = registered_labels(labels) | LIFECYCLE_LABELS | {old: labels[key] for key, old in OLD_KEYS.items() if key in labels}
-    metadata = {"labels": registered, "annotations": {**pool.annotations, **annotations_of(bare)}}
-    return {**bare, "metadata": metadata, "spec": {"taints": [*bare["spec"]["taints"], *pool.taints]}}
+    metadata = {"labels": registered, "annotations": {**pool.annotations, **annotations_of(base)}}
+    return {**base, "metadata": metadata, "spec": {"taints": [*base["spec"]["taints"], *pool.taints]}}
 
 
 def _is_optional(key: str, known: Collection[str]) -> bool:
-    """Whether a pool without this provider's label is taken to lack the thing. Other such labels are only not known."""
-    return key in known and any(part in key for part in OPTIONAL_PARTS)
+    """Return whether an instance type without this label lacks the feature, such as a GPU. Other missing labels are merely unknown."""
+    return key in known and any(part in key for part in OPTIONAL_FEATURE_LABELS)
 
 
 def _effect_of_missing(key: str, pool_names: Collection[str], known: Collection[str]) -> str:
@@ -244,38 +259,45 @@ def _effect_of_missing(key: str, pool_names: Collection[str], known: Collection[
 
 
 def open_keys(pools: Sequence[NodePool]) -> set[str]:
-    """The custom labels whose values a NodePool leaves to the Pods."""
+    """Return the keys of the custom labels whose values the NodePools let Pods choose."""
     requirements = (each for pool in pools for each in pool.requirements)
     return {each.key for each in requirements if each.operator not in ("In", "DoesNotExist") and not each.key.startswith(PROVIDER_LABELS)}
 
 
-def _label_sets(custom: Sequence[Requirement], wanted: Mapping[str, Collection[str]]) -> Iterator[dict[str, str]]:
+def _label_sets(custom: Sequence[Requirement], requested_values: Mapping[str, Collection[str]]) -> Iterator[dict[str, str]]:
+    """Yield each combination of values for the custom labels. An operator without a list of values gets an example value."""
     values: dict[str, list[str]] = {}
     for each in custom:
         if each.operator != "DoesNotExist":
             example = str(int(each.values[0]) + (1 if each.operator == "Gt" else -1)) if each.operator in ("Gt", "Lt") else "any"
-            values.setdefault(each.key, []).extend(each.values if each.operator == "In" else (example, *wanted.get(each.key, ())))
+            values.setdefault(each.key, []).extend(each.values if each.operator == "In" else (example, *requested_values.get(each.key, ())))
     return (dict(zip(values, chosen)) for chosen in product(*map(dict.fromkeys, values.values())))
 
 
-def _bare_node(offering: Offering, pools: Sequence[NodePool]) -> Object:
-    """An offering's node with the labels of its instance type, and without what it copied from the nodes of some NodePool."""
-    node, own = offering.template.node, offering.pool
+def _base_node(offering: Offering, pools: Sequence[NodePool]) -> Object:
+    """Return an offering's node with the labels of its instance type, without labels and taints that it inherited from a NodePool."""
+    node, machine_pool = offering.template.node, offering.pool
     if pools[0] is not DEFAULT_NODE_POOL and NODE_GROUP_LABELS & labels_of(node).keys() and NODE_POOL_LABEL not in labels_of(node):
-        node = _outside_its_group(node, own)
+        node = _without_node_group_settings(node, machine_pool)
     keys = {each.key for pool in pools for each in pool.requirements}
     custom = {key for key in keys if not key.startswith((*PROVIDER_LABELS, "karpenter."))}
-    given = ({key for pool in pools for key in pool.labels} | custom | {NODE_POOL_LABEL}) - own.labels.keys() - {POOL_LABEL}
-    labels = {INSTANCE_TYPE: own.name} | {key: value for key, value in labels_of(node).items() if key not in given}
+    node_pool_keys = (
+        ({key for pool in pools for key in pool.labels} | custom | {NODE_POOL_LABEL}) - machine_pool.labels.keys() - {POOL_LABEL}
+    )
+    labels = {INSTANCE_TYPE: machine_pool.name} | {key: value for key, value in labels_of(node).items() if key not in node_pool_keys}
     prefixes = (AWS, AUTO_MODE) if any(key.startswith(AUTO_MODE) for key in keys) else (AWS,)
     properties = instance_types.properties(labels[INSTANCE_TYPE], capacity_of(node))
     labels = {f"{prefix}{key}": value for prefix in prefixes for key, value in properties.items()} | labels
-    tainted = {taint["key"] for pool in pools for taint in (*pool.taints, *pool.startup_taints)}
-    taints = [taint for taint in node.get("spec", {}).get("taints") or () if taint["key"] not in tainted]
+    taint_keys = {taint["key"] for pool in pools for taint in (*pool.taints, *pool.startup_taints)}
+    taints = [taint for taint in node.get("spec", {}).get("taints") or () if taint["key"] not in taint_keys]
     return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": taints}}
 
 
-def _outside_its_group(node: Object, own: Pool) -> Object:
-    """A machine like those of a provider's node group, without the labels and taints that the group gives them."""
-    labels = {key: value for key, value in labels_of(node).items() if key in own.labels or is_place(key) or key.startswith(MACHINE_LABELS)}
-    return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": list(own.taints or ())}}
+def _without_node_group_settings(node: Object, machine_pool: Pool) -> Object:
+    """Return a node of a provider's managed node group without the labels and taints that the group adds."""
+    labels = {
+        key: value
+        for key, value in labels_of(node).items()
+        if key in machine_pool.labels or is_place(key) or key.startswith(MACHINE_LABELS)
+    }
+    return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": list(machine_pool.taints or ())}}

@@ -1,4 +1,7 @@
-"""A claim is a request for one node: a set of choices that shrinks as Pods are added.
+"""``Claim`` models a Karpenter NodeClaim while a batch of Pods is being scheduled: a node to launch whose type is still undecided.
+
+It starts with the *choices* of its NodePool's catalogue (combinations of instance type, zone and capacity type), and each added Pod narrows
+them. Resources are keyed by their column in the scheduler's node table.
 
 Dimension key: C choices of a catalogue, N rows of the node table. Upstream: provisioning/scheduling/nodeclaim.go.
 """
@@ -6,7 +9,7 @@ Dimension key: C choices of a catalogue, N rows of the node table. Upstream: pro
 from typing import Any
 
 from kubesim.api.gpus import WHOLE
-from kubesim.autoscaler.karpenter.catalogue import Catalogue, Room
+from kubesim.autoscaler.karpenter.catalogue import Catalogue, FreeResources
 from kubesim.autoscaler.karpenter.requirements import Requirements
 from kubesim.autoscaler.karpenter.topology_groups import Flags
 from kubesim.autoscaler.records import Pod
@@ -14,13 +17,15 @@ from kubesim.autoscaler.trial import Trial
 
 
 class Claim:
-    """The Pods of a future node, and the choices that hold all of them.
+    """The Pods of a future node, and the choices (``choices_C``) on which all of them fit.
 
-    It gets a ``row`` in the trial only when a Pod needs all filters. That node has the labels of its cheapest choice.
+    Only when a Pod needs all the scheduler's filters is the claim added as a node to the ``Trial``, the tentative copy of the cluster. That
+    node has the labels of the cheapest choice.
 
     Attributes:
-        initial_C: The choices before its first Pod.
-        requirements: Its NodePool's. In a batch with topology, also those of its Pods and the domains that were picked for them.
+        row: The row of that node, or -1.
+        initial_C: The choices before the first Pod was added.
+        requirements: The NodePool's requirements. In a batch with topology rules, also those of the Pods and their chosen domains.
     """
 
     def __init__(self, catalogue: Catalogue, choices_C: Any) -> None:
@@ -28,31 +33,32 @@ class Claim:
         self.initial_C, self.requirements = choices_C, catalogue.requirements
         self.pods: list[Pod] = []
         self.row = -1
-        self._shown = -1  # the choice whose labels the row has
+        self._trial_choice = -1  # the choice whose labels the row has
         self._gpus = catalogue.shared_gpus
-        self._free: list[int] = []  # the thousandths that its Pods leave of each GPU that they use
-        self._used: dict[int, int] = {}  # by column
-        self._largest: dict[int, int] = {}  # by column: no choice has more room
+        self._gpu_free: list[int] = []  # the free thousandths of each GPU that the Pods use
+        self._used: dict[int, int] = {}  # the Pods' total requests, by column
+        self._free_max: dict[int, int] = {}  # by column: an upper bound on the free resources of any choice
 
-    def holding(self, pod: Pod, allowed_C: Any) -> Any:
-        """Those of its allowed choices that would hold this Pod too; None if there are none."""
-        catalogue, needed = self.catalogue, [(column, self._used.get(column, 0) + amount) for column, amount in pod.demand.items()]
+    def choices_fitting(self, pod: Pod, allowed_C: Any) -> Any:
+        """Return a mask of the claim's choices within ``allowed_C`` on which this Pod would also fit, or None if there are none."""
+        catalogue = self.catalogue
+        needed = [(column, self._used.get(column, 0) + amount) for column, amount in pod.demand.items()]
         if self._gpus is not None and self._gpus.need(pod.info):
-            needed.append((catalogue.gpu_column, len(self._free_with(pod))))
-        if any(amount > self._largest.get(column, amount) for column, amount in needed):
+            needed.append((catalogue.gpu_column, len(self._gpu_free_with(pod))))
+        if any(amount > self._free_max.get(column, amount) for column, amount in needed):
             return None
-        choices_C = self.choices_C & allowed_C & (catalogue.pod_room_C > len(self.pods))
+        choices_C = self.choices_C & allowed_C & (catalogue.free_pod_slots_C > len(self.pods))
         for column, amount in needed:
-            choices_C &= catalogue.room_C(column) >= amount
+            choices_C &= catalogue.free_C(column) >= amount
         if choices_C.any():
             return choices_C
-        self._largest = {column: int(catalogue.room_C(column).max(initial=0, where=self.choices_C)) for column, _ in needed}
+        self._free_max = {column: int(catalogue.free_C(column).max(initial=0, where=self.choices_C)) for column, _ in needed}
         return None
 
-    def _free_with(self, pod: Pod) -> list[int]:
-        """A share goes to the fullest GPU with room, as the scheduler will do it."""
+    def _gpu_free_with(self, pod: Pod) -> list[int]:
+        """Return ``_gpu_free`` with this Pod added. A share goes to the fullest GPU that can take it, as in the scheduler."""
         assert self._gpus is not None
-        (whole_count, share), free = self._gpus.request(pod.info), list(self._free)
+        (whole_count, share), free = self._gpus.request(pod.info), list(self._gpu_free)
         if whole_count or not share:
             return free + [0] * whole_count
         if max(free, default=0) < share:
@@ -61,47 +67,50 @@ class Claim:
         return free
 
     def large_enough_C(self) -> Flags:
-        """The catalogue's choices that have the amounts for its Pods."""
-        choices_C: Flags = self.catalogue.pod_room_C >= len(self.pods)
+        """Return a mask of all choices in the catalogue that have enough resources for the claim's Pods."""
+        choices_C: Flags = self.catalogue.free_pod_slots_C >= len(self.pods)
         for column, amount in self._used.items():
-            choices_C &= self.catalogue.room_C(column) >= amount
+            choices_C &= self.catalogue.free_C(column) >= amount
         return choices_C
 
-    def fits_in(self, room: Room) -> bool:
-        """Whether a node with this room would hold its Pods."""
-        return len(self.pods) <= room.pod_count and all(amount <= room.amounts.get(column, 0) for column, amount in self._used.items())
+    def fits_in(self, free: FreeResources) -> bool:
+        """Return whether the claim's Pods fit on a node with these free resources."""
+        return len(self.pods) <= free.pod_count and all(amount <= free.amounts.get(column, 0) for column, amount in self._used.items())
 
     def add(self, trial: Trial, pod: Pod, choices_C: Any, requirements: Requirements) -> None:
-        """Take a Pod, and keep only these choices."""
+        """Add a Pod, and narrow the claim to these choices and requirements."""
         self.choices_C, self.requirements = choices_C, requirements
         self.pods.append(pod)
         if self._gpus is not None:
-            self._free = self._free_with(pod)
+            self._gpu_free = self._gpu_free_with(pod)
         for column, amount in pod.demand.items():
             self._used[column] = self._used.get(column, 0) + amount
         if self.row >= 0:
-            self.show(trial, choices_C)
+            self.add_to_trial(trial, choices_C)
             trial.place(pod, self.row)
 
-    def show(self, trial: Trial, choices_C: Any) -> None:
-        """Be a node of the trial, with the labels of one of these choices."""
+    def add_to_trial(self, trial: Trial, choices_C: Any) -> None:
+        """Ensure that the trial has a node for this claim, with the labels of one of these choices."""
         if self.row < 0:
-            self._shown = int(choices_C.argmax())
-            self.row = trial.add_node(self.catalogue.open_sized(self._shown))
+            self._trial_choice = int(choices_C.argmax())
+            self.row = trial.add_node(self.catalogue.largest_template(self._trial_choice))
             for pod in self.pods:
                 trial.place(pod, self.row)
-        elif not choices_C[self._shown]:
-            self._shown = int(choices_C.argmax())
-            trial.replace_node(self.row, self.catalogue.open_sized(self._shown))
+        elif not choices_C[self._trial_choice]:
+            self._trial_choice = int(choices_C.argmax())
+            trial.replace_node(self.row, self.catalogue.largest_template(self._trial_choice))
 
-    def passes(self, trial: Trial, pod: Pod, choices_C: Any, feasible_N: Any) -> bool:
-        """Whether a Pod passes the filters beside the claim's Pods, as one of these choices. If not, nothing is changed."""
-        if choices_C[self._shown]:
+    def passes_filters(self, trial: Trial, pod: Pod, choices_C: Any, feasible_N: Any) -> bool:
+        """Return whether a Pod passes the filters next to the claim's Pods, on one of these choices.
+
+        On success, the claim's node in the trial may have been relabelled. On failure, nothing is changed.
+        """
+        if choices_C[self._trial_choice]:
             return bool(feasible_N[self.row])
-        mark, shown = trial.mark(), self._shown
-        self.show(trial, choices_C)
+        mark, previous_choice = trial.mark(), self._trial_choice
+        self.add_to_trial(trial, choices_C)
         if trial.feasible_N(pod)[self.row]:
             return True
         trial.undo(mark)
-        self._shown = shown
+        self._trial_choice = previous_choice
         return False

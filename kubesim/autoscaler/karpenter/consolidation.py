@@ -1,6 +1,9 @@
-"""The disruption decisions: which nodes are candidates, and which command removes or replaces some of them. Nothing is changed.
+"""Karpenter's consolidation decisions: find the candidate nodes, and a command that removes some or replaces them with a cheaper node.
 
-Dimension key: N rows of the node table, C choices of a catalogue. Upstream: pkg/controllers/disruption.
+Removals are only simulated here; ``disruption.py`` executes the commands. A replacement is a ``Claim``, which has a set of *choices*
+(instance type, zone and capacity type) from the catalogue of its NodePool. A compiled precheck skips simulations that must fail.
+
+Dimension key: N rows of the node table (one per node), C choices of a catalogue. Upstream: pkg/controllers/disruption.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
@@ -11,11 +14,11 @@ import numpy as np
 
 from kubesim._core.autoscaler.search import Search
 from kubesim._core.autoscaler.vacancy import Vacancy
-from kubesim.autoscaler.drain_rules import Stay, disruption_blocker, node_blocker
+from kubesim.autoscaler.drain_rules import KeepReason, disruption_blocker, node_blocker
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, UNDERUTILIZED, WHEN_EMPTY
-from kubesim.autoscaler.karpenter.reasons import ruled_out, why_failed
+from kubesim.autoscaler.karpenter.reasons import cheapest_excluded, why_failed
 from kubesim.autoscaler.karpenter.screen import make_screen
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.options import SPOT_TO_SPOT
@@ -23,13 +26,13 @@ from kubesim.autoscaler.records import DO_NOT_DISRUPT, UPCOMING, Node
 from kubesim.autoscaler.trial import Trial
 from kubesim.workload.pools import SPOT
 
-SET_SIZE_MAX = 101
+MULTI_NODE_CANDIDATES_MAX = 101
 SPOT_TYPES_MIN = 15
 BALANCE_MIN = 0.5
 
 
 class Command(NamedTuple):
-    """Remove nodes, after launching a replacement if there is one. ``destinations`` are the rows planned for their Pods."""
+    """Nodes to remove, after launching ``replacement`` if there is one. ``destinations`` are the existing nodes planned for their Pods."""
 
     reason: str
     nodes: Sequence[Node]
@@ -38,38 +41,47 @@ class Command(NamedTuple):
 
 
 class Consolidation:
-    """The decisions at one moment. ``tell`` gets each single node that must stay, with the reason.
+    """Computes the consolidation decisions at one moment.
 
-    ``explained`` names the nodes that need no reason any more; None means all. Without ``takes_ready`` only unready nodes go.
+    Args:
+        state: Karpenter's state.
+        now_ns: The current time.
+        on_blocked: Called with each node that cannot be consolidated on its own, and the reason.
+        explained: The names of the nodes whose reason has been reported already. None means that no reasons are needed.
+        takes_ready: If False, only unready nodes are candidates.
     """
 
     def __init__(
         self,
         state: State,
         now_ns: int,
-        tell: Callable[[Node, Stay], object] = lambda *_: None,
+        on_blocked: Callable[[Node, KeepReason], object] = lambda *_: None,
         explained: Container[str] | None = None,
         takes_ready: bool = True,
     ) -> None:
-        self._state, self._view, self._now_ns, self._tell, self._explained = state, state.view, now_ns, tell, explained
-        self._columns, self.survey = state.view.columns, state.survey(takes_ready, now_ns)
+        self._state, self._view, self._now_ns, self._on_blocked, self._explained = state, state.view, now_ns, on_blocked, explained
+        self._columns = state.view.columns
+        self.survey = state.survey(takes_ready, now_ns)  # the candidate rows, split into empty and occupied ones
         self._budgets: dict[str, list[int]] = {}
-        self._screens: list[Vacancy | None] = []  # made when it is first needed
+        self._precheck_cache: list[Vacancy | None] = []  # empty until the first use, then one element
 
     def _searches(self) -> tuple[Search, Search]:
-        """The rows for the candidates' Pods, and those for other Pods. A node within its consolidateAfter takes only the others."""
+        """Return two searches for a destination node: one for the candidates' Pods, and one for all other Pods.
+
+        The first excludes the nodes whose ``consolidateAfter`` has not passed.
+        """
         everywhere = self._state.destinations()
         return self.survey.settled(everywhere), everywhere
 
     def _screen(self) -> Vacancy | None:
-        if not self._screens:
-            self._screens.append(make_screen(self._state, *self._searches()))
-        return self._screens[0]
+        if not self._precheck_cache:
+            self._precheck_cache.append(make_screen(self._state, *self._searches()))
+        return self._precheck_cache[0]
 
     # ---- candidates ----------------------------------------------------------------------------------------------------------
 
     def budgets(self, reason: str) -> list[int]:
-        """How many more nodes of each NodePool may be disrupted for a reason."""
+        """Return how many more nodes of each NodePool its disruption budgets allow to be disrupted for ``reason``."""
         if reason not in self._budgets:
             self._budgets[reason] = [
                 max(each.pool.allowed_disruptions(reason, ready + disrupted, self._now_ns) - disrupted, 0)
@@ -78,41 +90,47 @@ class Consolidation:
         return self._budgets[reason].copy()
 
     def candidate_rows(self, reason: str) -> list[int]:
-        """The rows that may be disrupted unless ``blocker`` says otherwise: those that save most for their Pods' cost first."""
+        """Return the candidates, before ``blocker`` is checked. Those that save the most per eviction cost come first."""
         if reason == EMPTY:
             return self.survey.empty
-        kept = [each.index for each in self._state.catalogues if each.pool.policy == WHEN_EMPTY]
-        return [row for row in self.survey.occupied if self._columns.group_N.item(row) not in kept] if kept else self.survey.occupied
+        when_empty_pools = [each.index for each in self._state.catalogues if each.pool.policy == WHEN_EMPTY]
+        if not when_empty_pools:
+            return self.survey.occupied
+        return [row for row in self.survey.occupied if self._columns.group_N.item(row) not in when_empty_pools]
 
-    def blocker(self, node: Node, reason: str) -> Stay | None:
-        """What on a node forbids its disruption."""
-        if stay := node_blocker(node.obj, DO_NOT_DISRUPT):
-            return stay
+    def blocker(self, node: Node, reason: str) -> KeepReason | None:
+        """Return what forbids the disruption of a node, or None."""
+        if keep_reason := node_blocker(node.obj, DO_NOT_DISRUPT):
+            return keep_reason
         for pod in node.pods.values() if self._view.undisruptable or self._view.budgets else ():
-            if stay := disruption_blocker(self._view, pod, self._now_ns):
-                return stay
+            if keep_reason := disruption_blocker(self._view, pod, self._now_ns):
+                return keep_reason
         if node.offering is None and reason != EMPTY:
-            return Stay("Unconsolidatable", "its instance type is not among the pools, so its price is unknown")
+            return KeepReason("Unconsolidatable", "its instance type is not among the pools, so its price is unknown")
         return None
 
-    def _unblocked(self, rows: Iterable[int], reason: str, budgets: list[int], spends: bool) -> Iterator[Node]:
+    def _unblocked_nodes(self, rows: Iterable[int], reason: str, budgets: list[int], spends: bool) -> Iterator[Node]:
+        """Yield the nodes that have no blocker and whose NodePool has budget left. With ``spends``, each decrements ``budgets``."""
         at, group_of, has_rules = self._view.at, self._columns.group_N.item, bool(self._view.undisruptable or self._view.budgets)
         for row in rows:
             node, pool = at[row], group_of(row)
             if not budgets[pool]:
                 if not any(budgets):
                     return
-            elif (has_rules or node.is_protected or node.offering is None) and (stay := self.blocker(node, reason)):
-                self._tell(node, stay)
+            elif (has_rules or node.is_protected or node.offering is None) and (keep_reason := self.blocker(node, reason)):
+                self._on_blocked(node, keep_reason)
             else:
                 budgets[pool] -= spends
                 yield node
 
     def is_exhaustive(self, spends: bool) -> bool:
-        """Whether a search for underutilized nodes has candidates, and no budget keeps any from it. ``spends``: it tries them together."""
+        """Return whether there are underutilized candidates, and the disruption budgets allow all of them to be tried.
+
+        ``spends`` is True if the candidates are disrupted together, so that each uses up budget.
+        """
         rows, budgets, has_candidates = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED), False
         takes_all = not spends and all(budgets)
-        for node in self._unblocked(rows, UNDERUTILIZED, [1] * len(budgets), spends=False):
+        for node in self._unblocked_nodes(rows, UNDERUTILIZED, [1] * len(budgets), spends=False):
             pool = self._columns.group_N.item(node.row)
             if takes_all or not budgets[pool]:
                 return takes_all
@@ -123,20 +141,22 @@ class Consolidation:
     # ---- methods -------------------------------------------------------------------------------------------------------------
 
     def emptiness(self) -> Command | None:
-        """All empty nodes that the budgets allow."""
+        """Return a command that removes as many empty nodes as the budgets allow, or None."""
         rows = self.candidate_rows(EMPTY)
-        nodes = list(self._unblocked(rows, EMPTY, self.budgets(EMPTY), spends=True)) if rows else []
+        nodes = list(self._unblocked_nodes(rows, EMPTY, self.budgets(EMPTY), spends=True)) if rows else []
         return Command(EMPTY, nodes) if nodes else None
 
     def multi_node(self) -> Command | None:
-        """The longest prefix of the candidates, by binary search, that can go or become one cheaper node."""
+        """Find by binary search the longest prefix of the candidates that can be removed, or replaced by one cheaper node."""
         rows = self.candidate_rows(UNDERUTILIZED)
-        nodes = list(islice(self._unblocked(rows, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=True), SET_SIZE_MAX))
+        nodes = list(
+            islice(self._unblocked_nodes(rows, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=True), MULTI_NODE_CANDIDATES_MAX)
+        )
         low, high, best = 1, len(nodes) - 1, None
         while low <= high:
             middle = (low + high) // 2
-            screen, prefix = self._screen(), nodes[: middle + 1]
-            outcome = self.consolidate(prefix, hurries=True) if screen is None or screen.is_possible(prefix) else None
+            precheck, prefix = self._screen(), nodes[: middle + 1]
+            outcome = self.consolidate(prefix, fails_fast=True) if precheck is None or precheck.is_possible(prefix) else None
             if isinstance(outcome, Command):
                 low, best = middle + 1, outcome
             else:
@@ -144,7 +164,7 @@ class Consolidation:
         return best
 
     def single_node(self) -> Command | None:
-        """The first candidate that can go or become a cheaper node, taking the NodePools in turn, in a random order."""
+        """Find the first candidate that can be removed or replaced by a cheaper node. NodePools alternate, in a random order."""
         rows, budgets = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED)
         if not rows or not any(budgets):
             return None
@@ -152,71 +172,82 @@ class Consolidation:
             by_pool: list[list[int]] = [[] for _ in budgets]
             for row in rows:
                 by_pool[self._columns.group_N.item(row)].append(row)
-            self._state.draws().shuffle(by_pool)
+            self._state.make_stream().shuffle(by_pool)
             rows = [row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None]
-        for node in self._unblocked(self._screened(rows), UNDERUTILIZED, budgets, spends=False):
+        for node in self._unblocked_nodes(self._prechecked_rows(rows), UNDERUTILIZED, budgets, spends=False):
             is_explained = self._explained is None or node.name in self._explained
-            outcome = self.consolidate([node], hurries=is_explained)
+            outcome = self.consolidate([node], fails_fast=is_explained)
             if isinstance(outcome, Command):
                 return outcome
             if not is_explained:
-                self._tell(node, outcome)
+                self._on_blocked(node, outcome)
         return None
 
-    def _screened(self, rows: list[int]) -> Iterator[int]:
-        """Those of the rows whose trial alone may succeed. Nodes that are not yet explained get a trial, for its Event."""
-        screen, index = self._screen(), 0
-        while (index := index if screen is None else screen.first_possible(rows, index, self._explained)) < len(rows):
+    def _prechecked_rows(self, rows: list[int]) -> Iterator[int]:
+        """Yield the rows that the precheck cannot rule out, and those whose reason must still be computed for an Event."""
+        precheck, index = self._screen(), 0
+        while True:
+            if precheck is not None:
+                index = precheck.first_possible(rows, index, self._explained)
+            if index >= len(rows):
+                return
             yield rows[index]
             index += 1
 
     def validated(self, command: Command) -> Command | None:
-        """What is left of an earlier command now. Of empty nodes some may drop out; any other command must hold as a whole."""
+        """Check an earlier command against the current state, and return it, or None if it is no longer valid.
+
+        A command for empty nodes is reduced to the nodes that still qualify. Any other command must be valid as a whole.
+        """
         rows = self.candidate_rows(command.reason)
-        still = (node.row for node in command.nodes if node.row in rows and self._view.at[node.row] is node)
-        nodes = list(self._unblocked(still, command.reason, self.budgets(command.reason), spends=True))
+        remaining_rows = (node.row for node in command.nodes if node.row in rows and self._view.at[node.row] is node)
+        nodes = list(self._unblocked_nodes(remaining_rows, command.reason, self.budgets(command.reason), spends=True))
         if command.reason == EMPTY or len(nodes) < len(command.nodes):
             return command._replace(nodes=nodes) if nodes and command.reason == EMPTY else None
         outcome, old = self._simulate(nodes, lambda claims: len(claims) > 1), command.replacement
-        if isinstance(outcome, Stay) or (outcome.replacement is None) != (old is None):
+        if isinstance(outcome, KeepReason) or (outcome.replacement is None) != (old is None):
             return None
         new = outcome.replacement
-        return None if old and new and not _types(old) <= _types(new) else command
+        return None if old and new and not _instance_types(old) <= _instance_types(new) else command
 
-    # ---- the trial of a set --------------------------------------------------------------------------------------------------
+    # ---- simulating the removal of a set of nodes ----------------------------------------------------------------------------
 
-    def consolidate(self, nodes: Sequence[Node], explains: bool = False, hurries: bool = False) -> Command | Stay:
-        """The command that removes these nodes, or why there is none. With ``hurries``, the reason may not be the first that applies."""
+    def consolidate(self, nodes: Sequence[Node], explains: bool = False, fails_fast: bool = False) -> Command | KeepReason:
+        """Return the command that removes these nodes, or the reason why there is none.
+
+        ``explains`` gives a detailed reason. With ``fails_fast``, the reason may not be the first one that applies.
+        """
         price = sum(self._columns.price_N.item(node.row) for node in nodes)
 
         def gives_up(claims: list[Claim]) -> bool:
-            return len(claims) > 1 or (hurries and bool(claims) and claims[0].catalogue.price_C[claims[0].choices_C.argmax()] >= price)
+            # Stop when a second new node is needed, or when even the cheapest choice for the first would save nothing.
+            return len(claims) > 1 or (fails_fast and bool(claims) and claims[0].catalogue.price_C[claims[0].choices_C.argmax()] >= price)
 
         outcome = self._simulate(nodes, None if explains else gives_up)
-        if isinstance(outcome, Stay):
+        if isinstance(outcome, KeepReason):
             return outcome
         claim = outcome.replacement
-        cheaper = ruled_out(claim, price) if claim and explains else None
-        stay = (claim and self._keep_cheaper(claim, nodes)) or self._imbalance(outcome)
-        if stay and cheaper and not stay.setting:
-            return stay._replace(setting=f"{cheaper.setting}, which rules out {cheaper.offering}")
-        return stay or outcome
+        cheaper = cheapest_excluded(claim, price) if claim and explains else None
+        keep_reason = (claim and self._restrict_to_cheaper(claim, nodes)) or self._balance_blocker(outcome)
+        if keep_reason and cheaper and not keep_reason.setting:
+            return keep_reason._replace(setting=f"{cheaper.setting}, which rules out {cheaper.offering}")
+        return keep_reason or outcome
 
-    def _simulate(self, nodes: Sequence[Node], gives_up: Callable[[list[Claim]], bool] | None) -> Command | Stay:
-        """Without ``gives_up``, all Pods are tried and a failure is explained in full."""
+    def _simulate(self, nodes: Sequence[Node], gives_up: Callable[[list[Claim]], bool] | None) -> Command | KeepReason:
+        """Reschedule the Pods of these nodes. If ``gives_up`` is None, all Pods are tried and a failure is explained in full."""
         state, leaving = self._state, {node.row for node in nodes}
         with Trial(self._view) as trial:
-            batch = state.batch(trial, state.hopeful_pods(), nodes)
+            batch = state.batch(trial, state.placeable_pending_pods(), nodes)
             settled, everywhere = self._searches()
             for row in leaving:
                 everywhere.set_open(row, False)
                 settled.set_open(row, False)
             batch.solve(lambda pod: settled if pod.node and pod.node.row in leaving else everywhere, gives_up)
-            if problem := self._problem(batch, leaving, gives_up is None):
-                return Stay("Unconsolidatable", problem)
+            if problem := self._failure_message(batch, leaving, gives_up is None):
+                return KeepReason("Unconsolidatable", problem)
         return Command(UNDERUTILIZED, nodes, next(iter(batch.claims), None), sorted(set(batch.placed.values())))
 
-    def _problem(self, batch: Batch, leaving: set[int], explains: bool) -> str:
+    def _failure_message(self, batch: Batch, leaving: set[int], explains: bool) -> str:
         if stuck := next((pod for pod in batch.failed if pod.node is not None), None):
             return f"Not all pods would schedule, {stuck.info.key}" + (f" => {why_failed(batch, stuck)}" if explains else "")
         for pod, row in batch.placed.items():
@@ -224,51 +255,57 @@ class Consolidation:
                 return f"Not all pods would schedule, {pod.info.key} => would schedule against uninitialized node/{self._view.at[row].name}"
         return f"Can't remove without creating {len(batch.claims)} candidates" if len(batch.claims) > 1 else ""
 
-    def _keep_cheaper(self, claim: Claim, nodes: Sequence[Node]) -> Stay | None:
-        """Cut a replacement to the types whose most expensive offering costs less than the nodes; say why if that cannot be."""
+    def _restrict_to_cheaper(self, claim: Claim, nodes: Sequence[Node]) -> KeepReason | None:
+        """Narrow a replacement to the instance types whose highest price is below that of the nodes. Return the reason on failure."""
         catalogue, prices = claim.catalogue, self._columns.price_N[[node.row for node in nodes]].tolist()
         has_spot = bool(np.any(claim.choices_C & catalogue.is_spot_C))
         is_spot_to_spot = has_spot and all(node.offering and node.offering.capacity_type == SPOT for node in nodes)
         if is_spot_to_spot and SPOT_TO_SPOT not in self._state.options.feature_gates:
             message = f"{SPOT_TO_SPOT} is disabled, can't replace a spot node with a spot node"
-            return Stay("Unconsolidatable", message, setting="feature-gates")
+            return KeepReason("Unconsolidatable", message, setting="feature-gates")
         worst_C = _worst_price_C(claim)
         claim.choices_C = claim.choices_C & (worst_C < sum(prices) - 1e-12) & (catalogue.is_spot_C | (not is_spot_to_spot))
         if len(nodes) > 1:  # replacing several nodes by one of the same type is only a removal of the others
-            kept = _types(claim)
-            same = (price for node, price in zip(nodes, prices) if node.offering and node.offering.pool.name in kept)
-            claim.choices_C &= worst_C < min(same, default=np.inf)
+            claim_types = _instance_types(claim)
+            same_type_prices = (price for node, price in zip(nodes, prices) if node.offering and node.offering.pool.name in claim_types)
+            claim.choices_C &= worst_C < min(same_type_prices, default=np.inf)
         if np.any(claim.choices_C & catalogue.is_spot_C):
             claim.choices_C &= catalogue.is_spot_C
         if not claim.choices_C.any() or not catalogue.has_min_values(claim.choices_C):
             setting = f"minValues of NodePool {catalogue.pool.name}" if claim.choices_C.any() else ""
-            return Stay("Unconsolidatable", "Can't replace with a cheaper node", setting=setting)
-        if is_spot_to_spot and len(nodes) == 1 and (count := len(_types(claim))) < SPOT_TYPES_MIN:
+            return KeepReason("Unconsolidatable", "Can't replace with a cheaper node", setting=setting)
+        if is_spot_to_spot and len(nodes) == 1 and (count := len(_instance_types(claim))) < SPOT_TYPES_MIN:
             message = f"{SPOT_TO_SPOT} requires {SPOT_TYPES_MIN} cheaper instance type options than the current candidate, got {count}"
-            return Stay("Unconsolidatable", message)
+            return KeepReason("Unconsolidatable", message)
         return None
 
-    def _imbalance(self, command: Command) -> Stay | None:
-        """Under the Balanced policy, the share of a NodePool's cost that is saved must be half the share of its disruption cost."""
+    def _balance_blocker(self, command: Command) -> KeepReason | None:
+        """Apply the Balanced policy, and return the reason if it rejects the command.
+
+        The fraction of a NodePool's price that is saved must be at least half the fraction of its disruption cost that is incurred.
+        """
         columns, claim = self._columns, command.replacement
         for each in (each for each in self._state.catalogues if each.pool.policy == BALANCED):
             rows = np.array([node.row for node in command.nodes])
-            own, of_pool_N, price = rows[columns.group_N[rows] == each.index], columns.group_N == each.index, columns.price_N[rows].sum()
-            if len(own) and price:
-                saving = (price - (claim.catalogue.price_C[claim.choices_C].min() if claim else 0)) * columns.price_N[own].sum() / price
-                disruption = (1 + columns.cost_N[own]).sum() / (1 + columns.cost_N[of_pool_N]).sum()
+            pool_rows = rows[columns.group_N[rows] == each.index]
+            of_pool_N = columns.group_N == each.index
+            price = columns.price_N[rows].sum()
+            if len(pool_rows) and price:
+                replacement_price = claim.catalogue.price_C[claim.choices_C].min() if claim else 0
+                saving = (price - replacement_price) * columns.price_N[pool_rows].sum() / price
+                disruption = (1 + columns.cost_N[pool_rows]).sum() / (1 + columns.cost_N[of_pool_N]).sum()
                 if saving < BALANCE_MIN * disruption * columns.price_N[of_pool_N].sum():
                     message = "The saving is too small for the disruption under the Balanced policy"
-                    return Stay("Unconsolidatable", message, setting=each.pool.setting("disruption.consolidationPolicy"))
+                    return KeepReason("Unconsolidatable", message, setting=each.pool.setting("disruption.consolidationPolicy"))
         return None
 
 
-def _types(claim: Claim) -> set[str]:
+def _instance_types(claim: Claim) -> set[str]:
     return {claim.catalogue.choices[choice].offering.pool.name for choice in claim.choices_C.nonzero()[0].tolist()}
 
 
 def _worst_price_C(claim: Claim) -> Any:
-    """For each choice, the highest price of its type in the claim: among its spot offerings, if it has any."""
+    """Return, for each choice, the highest price of its instance type in the claim. Only spot prices count if the type has any."""
     catalogue = claim.catalogue
     highest = np.zeros((2, len(catalogue.choices)))  # on-demand and spot, by type
     chosen = claim.choices_C.nonzero()[0]

@@ -1,4 +1,7 @@
-"""NodePools (``karpenter.sh/v1``): read one, and say how many of its nodes may be disrupted. Upstream: pkg/apis/v1/nodepool.go."""
+"""Parse and validate Karpenter NodePools (``karpenter.sh/v1``), and evaluate their disruption budgets.
+
+Upstream: pkg/apis/v1/nodepool.go.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,7 +23,7 @@ from kubesim.scheduler.state import Requirement, Taint, as_int64
 from kubesim.types import Object
 
 NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
-NODE_COUNT = "nodes"  # in the limits, beside the resources
+NODE_COUNT = "nodes"  # the key in ``spec.limits`` that limits the number of nodes
 INITIALIZED = "karpenter.sh/initialized"
 LIFECYCLE_LABELS = {"karpenter.sh/registered": "true", INITIALIZED: "true"}  # of each node that Karpenter has launched
 EMPTY, UNDERUTILIZED = "Empty", "Underutilized"
@@ -28,7 +31,13 @@ WHEN_EMPTY, WHEN_UNDERUTILIZED, BALANCED = "WhenEmpty", "WhenEmptyOrUnderutilize
 
 
 class Budget(NamedTuple):
-    """A disruption budget: a number of nodes or a percentage, for some reasons (none: all), always or for a while after each due time."""
+    """A NodePool disruption budget.
+
+    Attributes:
+        nodes: How many nodes may be disrupted at once, as a number or a percentage.
+        reasons: The disruption reasons to which it applies. Empty means all.
+        schedule: When it becomes active, for ``duration`` each time. None means that it is always active.
+    """
 
     nodes: str
     reasons: Sequence[str] = ()
@@ -36,20 +45,20 @@ class Budget(NamedTuple):
     duration: int = 0  # nanoseconds
 
     def state(self, now_ns: int) -> tuple[bool, int]:
-        """Whether it is active, and the time at which that may change."""
+        """Return whether the budget is active, and the time at which that may change."""
         begin = self.schedule and next_time(self.schedule, (now_ns - self.duration) // SECOND, zone("UTC"))
         if not begin:
             return self.schedule is None, NEVER_NS
         return (True, begin * SECOND + self.duration) if begin * SECOND <= now_ns else (False, begin * SECOND)
 
     def count(self, node_count: int) -> int:
-        """Its number of nodes; a percentage rounds up."""
+        """Return how many of ``node_count`` nodes may be disrupted. A percentage is rounded up."""
         return -(-int(self.nodes[:-1]) * node_count // 100) if self.nodes.endswith("%") else int(self.nodes)
 
 
 @dataclass(frozen=True)
 class NodePool:
-    """What the model reads of a NodePool. Times are ``NEVER_NS`` for never; ``limits`` may have ``nodes``."""
+    """The fields of a NodePool that are modelled. A duration of "Never" is ``NEVER_NS``. ``limits`` may include ``nodes``."""
 
     name: str
     weight: int = 0
@@ -68,27 +77,27 @@ class NodePool:
     is_static: bool = False
 
     def allowed_disruptions(self, reason: str, node_count: int, now_ns: int) -> int:
-        """The smallest active budget."""
+        """Return how many of ``node_count`` nodes the strictest active budget allows to be disrupted for ``reason``."""
         active = (each for each in self.budgets if (not each.reasons or reason in each.reasons) and each.state(now_ns)[0])
         return min((budget.count(node_count) for budget in active), default=node_count)
 
     def setting(self, path: str) -> str:
-        """The name of one of its fields under ``spec``, for a message."""
+        """Return the name of a field under ``spec``, for use in a message."""
         return f"spec.{path} of NodePool {self.name}"
 
     def startup_keys(self, node: Object) -> list[str]:
-        """The keys of the startup taints on one of its nodes. A taint that came back after the node was initialised is not one."""
-        labels, own = labels_of(node), [(each["key"], each["effect"]) for each in self.startup_taints]
+        """Return the keys of the startup taints on a node. The list is empty if the node is initialized or belongs to another NodePool."""
+        labels, startup_pairs = labels_of(node), [(each["key"], each["effect"]) for each in self.startup_taints]
         if labels.get(NODE_POOL_LABEL) != self.name or labels.get(INITIALIZED) == "true":
             return []
-        return [each["key"] for each in value_at(node, "spec.taints") or () if (each["key"], each["effect"]) in own]
+        return [each["key"] for each in value_at(node, "spec.taints") or () if (each["key"], each["effect"]) in startup_pairs]
 
 
 DEFAULT_NODE_POOL = NodePool("default")
 
 
 def taints_of(objects: Iterable[Object] | None, effect: str = "") -> list[Taint]:
-    """Taints as the scheduler has them: all, or those with one effect."""
+    """Convert taints to the scheduler's (key, value, effect) tuples. With ``effect``, return only the taints that have it."""
     return [(each["key"], each.get("value", ""), each["effect"]) for each in objects or () if effect in ("", each["effect"])]
 
 
@@ -117,7 +126,7 @@ REQUIREMENT = Record({"key": str, "operator": OPERATORS, "values": list[str], "m
 BUDGET = Record(
     {"nodes": _budget_nodes, "reasons": list_of((EMPTY, UNDERUTILIZED, "Drifted")), "schedule": _schedule, "duration": read_duration}
 )
-FIELDS: dict[str, Any] = {
+FIELD_READERS: dict[str, Any] = {
     "weight": whole(0, 100),
     "limits": mapping_of(satisfying(lambda value: quantity.is_quantity(str(value)), "a quantity such as 100 or 400Gi")),
     "disruption.consolidationPolicy": (WHEN_UNDERUTILIZED, WHEN_EMPTY, BALANCED),
@@ -131,7 +140,7 @@ FIELDS: dict[str, Any] = {
     "template.spec.expireAfter": _duration_or_never,
     "template.spec.terminationGracePeriod": read_duration,
 }
-ATTRIBUTES = {
+ATTRIBUTE_BY_PATH = {
     "weight": "weight", "disruption.consolidationPolicy": "policy", "disruption.consolidateAfter": "consolidate_after_ns",
     "template.metadata.labels": "labels", "template.metadata.annotations": "annotations", "template.spec.taints": "taints",
     "template.spec.expireAfter": "expire_after_ns", "template.spec.terminationGracePeriod": "termination_grace_ns",
@@ -146,8 +155,8 @@ NOT_MODELLED = {
 def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     """Read a NodePool, and warn of each field that is not modelled. Raises ManifestError for a wrong value."""
     checker, spec = Checker(f"NodePool {name_of(obj)}"), obj.get("spec") or {}
-    given = {path: value for path in FIELDS if (value := value_at(spec, path)) is not None}
-    found = {path: checker.value(f"spec.{path}", value, FIELDS[path]) for path, value in given.items()}
+    given = {path: value for path in FIELD_READERS if (value := value_at(spec, path)) is not None}
+    found = {path: checker.value(f"spec.{path}", value, FIELD_READERS[path]) for path, value in given.items()}
     checker.finish()
     given_requirements = found.get("template.spec.requirements", ())
     requirements = [_requirement(each, checker) for each in given_requirements]
@@ -155,9 +164,10 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     if any((budget.schedule is None) != (not budget.duration) for budget in budgets):
         checker.complain("spec.disruption.budgets", "a budget needs both a schedule and a duration, or neither")
     checker.finish()
-    for path in _other_fields(spec, ""):
+    for path in _unmodelled_paths(spec, ""):
         problem = checker.problem(f"spec.{path}", "not modelled" + (f"; {NOT_MODELLED[path]}" if path in NOT_MODELLED else ""))
-        warnings += [problem] * (problem not in warnings)
+        if problem not in warnings:
+            warnings.append(problem)
     if is_static := spec.get("replicas") is not None:
         found |= {"disruption.consolidateAfter": NEVER_NS, "template.spec.expireAfter": NEVER_NS}
     return NodePool(
@@ -167,12 +177,12 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
         min_values={current_key(each["key"]): each["minValues"] for each in given_requirements if "minValues" in each},
         limits=amounts_of({name: str(amount) for name, amount in found.get("limits", {}).items()}),
         budgets=budgets,
-        **{attribute: found[path] for path, attribute in ATTRIBUTES.items() if path in found},
+        **{attribute: found[path] for path, attribute in ATTRIBUTE_BY_PATH.items() if path in found},
     )
 
 
 def wrong_values(obj: Object) -> list[tuple[str, str]]:
-    """What ``read_node_pool`` refuses in a ``karpenter.sh/v1`` object: (path, message)."""
+    """Return (path, message) for each value that ``read_node_pool`` rejects. Objects of other API versions are not checked."""
     try:
         if obj.get("apiVersion") == "karpenter.sh/v1":
             read_node_pool(obj, [])
@@ -182,6 +192,7 @@ def wrong_values(obj: Object) -> list[tuple[str, str]]:
 
 
 def _requirement(given: Object, checker: Checker) -> Requirement:
+    """Parse a requirement. ``Gte`` and ``Lte`` become ``Gt`` and ``Lt`` with an adjusted bound."""
     key, operator, values = current_key(given["key"]), given["operator"], tuple(given.get("values", ()))
     if operator in ("Gt", "Lt", "Gte", "Lte"):
         bound = as_int64(values[0]) if len(values) == 1 else None
@@ -192,11 +203,11 @@ def _requirement(given: Object, checker: Checker) -> Requirement:
     return Requirement(key, operator, values)
 
 
-def _other_fields(value: Any, prefix: str) -> list[str]:
+def _unmodelled_paths(value: Any, prefix: str) -> list[str]:
     paths = []
     for key, inner in value.items() if isinstance(value, dict) else ():
-        if any(known.startswith(f"{prefix}{key}.") for known in FIELDS) and (inner is None or isinstance(inner, dict)):
-            paths += _other_fields(inner, f"{prefix}{key}.")
-        elif f"{prefix}{key}" not in FIELDS and inner not in (None, [], {}):
+        if any(known.startswith(f"{prefix}{key}.") for known in FIELD_READERS) and (inner is None or isinstance(inner, dict)):
+            paths += _unmodelled_paths(inner, f"{prefix}{key}.")
+        elif f"{prefix}{key}" not in FIELD_READERS and inner not in (None, [], {}):
             paths.append(f"{prefix}{key}")
     return paths

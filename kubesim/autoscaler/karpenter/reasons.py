@@ -1,4 +1,8 @@
-"""Why a batch launches what it does, and why it launches nothing for a Pod. Dimension key: C choices of a catalogue."""
+"""Explain Karpenter's provisioning decisions to the user: why a node has a certain type, or why a Pod gets no node.
+
+A claim is a node to launch. An offering is an instance type in one zone with one capacity type, and a catalogue lists the offerings that
+one NodePool can launch, its *choices*. Dimension key: C choices of a catalogue.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -12,21 +16,21 @@ from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.topology import Constraint
 from kubesim.autoscaler.karpenter.topology_groups import DomainGroup, Kind
 from kubesim.autoscaler.records import Pod
-from kubesim.autoscaler.trial import summed
+from kubesim.autoscaler.trial import format_reason_counts
 from kubesim.report.units import counted, number
 
 DOMAINS_SHOWN_MAX = 10
 
 
-class Cheaper(NamedTuple):
-    """An offering that is large enough for a claim's Pods and costs less than its choices, and the setting that rules it out."""
+class ExcludedOffering(NamedTuple):
+    """A cheaper offering that is large enough for a claim's Pods, and the setting that prevents its use."""
 
     offering: Offering
     setting: str
 
 
-def ruled_out(claim: Claim, price: float) -> Cheaper | None:
-    """The cheapest offering below a price that the claim lacks although it is large enough."""
+def cheapest_excluded(claim: Claim, price: float) -> ExcludedOffering | None:
+    """Return the cheapest offering below ``price`` that is large enough for the claim but cannot be used, or None."""
     catalogue, large_enough_C, found = claim.catalogue, claim.large_enough_C(), []
     lacking_C = large_enough_C & ~claim.choices_C & (catalogue.price_C < price)
     if lacking_C.any():
@@ -37,27 +41,27 @@ def ruled_out(claim: Claim, price: float) -> Cheaper | None:
             setting = catalogue.pool.setting("limits")
         else:
             setting = "the Pods' selectors, affinities, spread or volumes"
-        found.append(Cheaper(catalogue.choices[choice].offering, setting))
-    for offering, key, room in catalogue.excluded:
-        if offering.price < price and claim.fits_in(room):
-            found.append(Cheaper(offering, f"the requirement of NodePool {catalogue.pool.name} on {key}"))
+        found.append(ExcludedOffering(catalogue.choices[choice].offering, setting))
+    for offering, key, free in catalogue.excluded:
+        if offering.price < price and claim.fits_in(free):
+            found.append(ExcludedOffering(offering, f"the requirement of NodePool {catalogue.pool.name} on {key}"))
             break
-    for choice, daemon_set, room in catalogue.padded:
-        if catalogue.price_C[choice] < price and not large_enough_C[choice] and claim.fits_in(room):
+    for choice, daemon_set, free in catalogue.padded:
+        if catalogue.price_C[choice] < price and not large_enough_C[choice] and claim.fits_in(free):
             setting = f"the room kept for DaemonSet {daemon_set}, which runs only in other zones or on another capacity type"
-            found.append(Cheaper(catalogue.choices[choice].offering, setting))
+            found.append(ExcludedOffering(catalogue.choices[choice].offering, setting))
             break
     return min(found, key=lambda each: each.offering.price, default=None)
 
 
 def why_chosen(claim: Claim, offering: Offering, catalogues: Sequence[Catalogue], passed_over: Mapping[str, str]) -> str:
-    """Why a claim became this offering. ``passed_over`` has the reasons against earlier NodePools, where they are known."""
+    """Explain why a claim was launched as this offering. ``passed_over`` has the known reasons against earlier NodePools, by name."""
     catalogue, count = claim.catalogue, int(np.count_nonzero(claim.choices_C))
     best = "the only offering" if count == 1 else f"the cheapest of {count} offerings"
     parts = [f"{offering} is {best} of NodePool {catalogue.pool.name} for {counted(len(claim.pods), 'Pod')}"]
-    if cheaper := ruled_out(claim, offering.price):
+    if cheaper := cheapest_excluded(claim, offering.price):
         parts.append(f"{cheaper.offering} costs {number(cheaper.offering.price)}, but is ruled out by {cheaper.setting}")
-    earlier: dict[str, list[str]] = {}  # by the reason
+    earlier: dict[str, list[str]] = {}  # NodePool names, by the reason why they were not used
     for name in (each.pool.name for each in catalogues[: catalogue.index]):
         earlier.setdefault(f": {passed_over[name]}" if name in passed_over else "", []).append(name)
     for reason, names in earlier.items():
@@ -68,29 +72,32 @@ def why_chosen(claim: Claim, offering: Offering, catalogues: Sequence[Catalogue]
 
 
 def why_passed_over(batch: Batch, claim: Claim) -> dict[str, str]:
-    """What kept the first Pod of a claim from each NodePool before the claim's, by name."""
-    attempt, reasons = batch.openers[claim], {}
+    """Return why the claim's first Pod could not use each NodePool that is tried before the claim's, by NodePool name."""
+    attempt, reasons = batch.first_attempts[claim], {}
     for catalogue in batch.supply.catalogues[: claim.catalogue.index]:
-        constraint = batch.refusals.get((attempt.pod, catalogue))  # it decides, even if later claims have used up the limits
-        reasons[catalogue.pool.name] = _unsatisfiable(constraint) if constraint else _why_not(batch, catalogue, attempt)
+        constraint = batch.refusals.get((attempt.pod, catalogue))  # checked first: later claims may have used up the limits
+        reasons[catalogue.pool.name] = (
+            _describe_unsatisfiable(constraint) if constraint else _why_node_pool_fails(batch, catalogue, attempt)
+        )
     return reasons
 
 
 def why_failed(batch: Batch, pod: Pod) -> str:
-    """What speaks against a new node from each NodePool."""
+    """Explain why each NodePool cannot launch a node for the Pod."""
     attempt = batch.last_attempt(pod)
-    reasons = (f'NodePool "{each.pool.name}": {_why_not(batch, each, attempt)}' for each in batch.supply.catalogues)
+    reasons = (f'NodePool "{each.pool.name}": {_why_node_pool_fails(batch, each, attempt)}' for each in batch.supply.catalogues)
     return "; ".join(reasons) or "there is no valid NodePool"
 
 
-def _why_not(batch: Batch, catalogue: Catalogue, attempt: Attempt) -> str:
+def _why_node_pool_fails(batch: Batch, catalogue: Catalogue, attempt: Attempt) -> str:
     if catalogue.pool.is_static:
         return "it is static, so Pods do not make it grow"
     if not catalogue.choices:
         return "no pool satisfies its requirements"
     fits_C = batch.trial.feasible_N(attempt.filtered)[catalogue.rows_C]
     if not fits_C.any():
-        return f"none of its {len(fits_C)} offerings fits: {summed(batch.trial.rejections(attempt.filtered, catalogue.rows_C.tolist()))}"
+        rejections = batch.trial.rejections(attempt.filtered, catalogue.rows_C.tolist())
+        return f"none of its {len(fits_C)} offerings fits: {format_reason_counts(rejections)}"
     if not attempt.variant.tolerates(catalogue.soft_taints):
         return "its PreferNoSchedule taint is tolerated only as a last resort"
     if not np.any(fits_C & catalogue.available_C):
@@ -100,26 +107,26 @@ def _why_not(batch: Batch, catalogue: Catalogue, attempt: Attempt) -> str:
     if not np.any(fits_C & batch.within_limits_C(catalogue)):
         return "all available instance types exceed its limits"
     if constraint := batch.refusals.get((attempt.pod, catalogue)):
-        return _unsatisfiable(constraint)
+        return _describe_unsatisfiable(constraint)
     return "too few instance types are left for its minValues"
 
 
-def _unsatisfiable(constraint: Constraint) -> str:
-    group, asker = constraint
+def _describe_unsatisfiable(constraint: Constraint) -> str:
+    group, incoming = constraint
     text = f"unsatisfiable topology constraint for {group.rule.kind.value}, key={group.rule.key}"
     if not isinstance(group, DomainGroup):
         return text
     counts = ", ".join(f"{domain}: {count}" for domain, count in sorted(group.counts.items())[:DOMAINS_SHOWN_MAX])
-    return f"{text} (counts = {counts}; allowed = {', '.join(group.allowed(asker)[:DOMAINS_SHOWN_MAX]) or 'none'})"
+    return f"{text} (counts = {counts}; allowed = {', '.join(group.allowed(incoming)[:DOMAINS_SHOWN_MAX]) or 'none'})"
 
 
-def stall(batch: Batch) -> str:
-    """A warning about the first Pod whose spread needs a domain that Karpenter counts but cannot launch in; "" without one."""
+def stall_warning(batch: Batch) -> str:
+    """Return a warning about the first Pod whose topology spread needs a domain in which Karpenter cannot launch, or ""."""
     failed = set(batch.failed)
     for (pod, _), constraint in batch.refusals.items():
         if pod in failed and constraint.group.rule.kind is Kind.SPREAD:
             return (
-                f"Pod {pod.info.key} gets no node, as with the real Karpenter: {_unsatisfiable(constraint)}. Karpenter counts the "
+                f"Pod {pod.info.key} gets no node, as with the real Karpenter: {_describe_unsatisfiable(constraint)}. Karpenter counts the "
                 "domains of all NodePools and nodes; give the Pod a node affinity for those where it can run"
             )
     return ""

@@ -1,4 +1,4 @@
-"""What is known about the labels of a node that is not launched yet. Upstream: pkg/scheduling/requirements.go."""
+"""Label requirements, with which Karpenter describes a node that is not launched yet. Upstream: pkg/scheduling/requirements.go."""
 
 from collections.abc import Iterable, Mapping
 from typing import Self
@@ -17,20 +17,20 @@ _CURRENT_KEYS = {old: current for current, old in OLD_KEYS.items()}
 
 
 def current_key(key: str) -> str:
-    """The key that Karpenter reads for this one."""
+    """Translate a deprecated label key to its current name. Return any other key unchanged."""
     return _CURRENT_KEYS.get(key, key)
 
 
 def of_labels(labels: Mapping[str, str]) -> list[Requirement]:
-    """A requirement for each label."""
+    """Return an ``In`` requirement for each label."""
     return [Requirement(key, "In", (value,)) for key, value in labels.items()]
 
 
 class Requirements(dict[str, tuple[Requirement, ...]]):
-    """Requirements by label, which must all hold. A label without any may have every value."""
+    """Requirements by label key, which must all be met. A label without requirements may have any value."""
 
     def plus(self, added: Iterable[Requirement]) -> Self:
-        """A copy with more requirements."""
+        """Return a copy with more requirements."""
         merged = type(self)(self)
         for requirement in added:
             key = current_key(requirement.key)
@@ -39,18 +39,18 @@ class Requirements(dict[str, tuple[Requirement, ...]]):
         return merged
 
     def allows(self, key: str, value: str) -> bool:
-        """Whether a label may have this value."""
+        """Return whether a label may have this value."""
         return all(each.matches(value) for each in self.get(key, ()))
 
-    def listed(self, key: str) -> list[str] | None:
-        """The values that a label may have; None unless a requirement lists them."""
+    def listed_values(self, key: str) -> list[str] | None:
+        """Return the values that a label may have, or None if no ``In`` requirement restricts it to a list."""
         values = next((each.values for each in self.get(key, ()) if each.operator == "In"), None)
         return None if values is None else [value for value in values if self.allows(key, value)]
 
     def may_match(self, requirement: Requirement) -> bool:
-        """Whether the node could turn out to match. A label about which nothing is known counts as absent."""
+        """Return whether the future node could match ``requirement``. A label without requirements counts as absent."""
         key = current_key(requirement.key)
         if key not in self:
             return requirement.matches(None)
-        values = self.plus([requirement]).listed(key)
+        values = self.plus([requirement]).listed_values(key)
         return requirement.operator != "DoesNotExist" if values is None else bool(values)

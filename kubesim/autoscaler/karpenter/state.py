@@ -1,4 +1,10 @@
-"""What Karpenter's decisions read beside the view: the NodePools with their catalogues, and what earlier decisions left behind."""
+"""The state that Karpenter's provisioning and disruption share: the NodePools, their remaining limits, and results of earlier decisions.
+
+An offering is an instance type (a ``Pool``) in one zone with one capacity type. A catalogue lists the offerings that one NodePool can
+launch, its *choices*. ``view`` is the autoscaler's copy of the cluster.
+
+Dimension key: N rows of the node table (one per node), C choices, G NodePools.
+"""
 
 from array import array
 from bisect import bisect_left
@@ -28,11 +34,11 @@ from kubesim.workload.node_pool import POOL_LABEL
 from kubesim.workload.pools import ON_DEMAND, SPOT
 
 
-def _is_all_spot_too(catalogue: Catalogue) -> bool:
-    """Whether whatever is available on demand is also available as spot."""
+def _has_spot_for_all_on_demand(catalogue: Catalogue) -> bool:
+    """Return whether every available on-demand offering is also available as spot."""
     offerings = (each.offering for each, is_available in zip(catalogue.choices, catalogue.available_C.tolist()) if is_available)
-    places = {(each.pool.name, each.zone, each.capacity_type) for each in offerings}
-    return all((pool, zone, SPOT) in places for pool, zone, capacity_type in places if capacity_type == ON_DEMAND)
+    available_keys = {(each.pool.name, each.zone, each.capacity_type) for each in offerings}
+    return all((pool, zone, SPOT) in available_keys for pool, zone, capacity_type in available_keys if capacity_type == ON_DEMAND)
 
 
 def _add_capacity(left: dict[str, int], node: Node, sign: int) -> None:
@@ -42,51 +48,53 @@ def _add_capacity(left: dict[str, int], node: Node, sign: int) -> None:
 
 
 class State:
-    """Call ``refresh`` before a decision.
+    """Karpenter's state between decisions. Call ``refresh`` before each decision.
 
     Attributes:
-        catalogues: One for each NodePool: the heaviest first, then by name, descending.
+        catalogues: One for each NodePool, by descending weight and then by descending name.
         planned: The node that the last batch chose for each pending Pod, by uid.
-        hopeless: The uids of the Pods that it could not place, and that the removal of a node would not help.
-        soft_taints: The PreferNoSchedule taints of existing and upcoming nodes, by row.
-        hidden_ns: Until when each sold-out offering is not tried.
+        hopeless: The uids of the Pods that the last batch could not place, and that the removal of a node would not help.
+        soft_taints: The PreferNoSchedule taints of existing and starting nodes, by row.
+        hidden_ns: The time until which each offering whose launch failed is not tried.
     """
 
-    def __init__(self, fleet: Fleet, options: KarpenterOptions, warn: Callable[[str, str], object], draws: Callable[[], Stream]) -> None:
-        self.view, self.options, self._fleet, self._warn, self.draws = fleet.view, options, fleet, warn, draws
+    def __init__(
+        self, fleet: Fleet, options: KarpenterOptions, warn: Callable[[str, str], object], make_stream: Callable[[], Stream]
+    ) -> None:
+        self.view, self.options, self._fleet, self._warn, self.make_stream = fleet.view, options, fleet, warn, make_stream
         self.node_pools: dict[str, NodePool] = {}
-        self.has_own_pools = False  # once there was a NodePool, the default one does not come back
+        self.has_given_pools = False  # set by the first NodePool; the default NodePool is never used after that
         self.catalogues: list[Catalogue] = []
         self.planned: dict[str, Node] = {}
-        self.hopeless: set[str] = set()
+        self.unplaceable_uids: set[str] = set()
         self.hidden_ns: dict[Offering, int] = {}
         self.soft_taints: dict[int, list[Taint]] = {}
         self._relaxations = Relaxations(self.view, False, False)  # until the first ``refresh``
-        self._wanted: dict[str, dict[str, None]] = {}  # the values that Pods ask of open labels
-        self._built_for: object = None
+        self._requested_values: dict[str, dict[str, None]] = {}  # by custom label: the values that Pods have required
+        self._catalogues_version: object = None
         self._limits: dict[str, dict[str, int]] = {}
-        self._names: list[str] = []  # by which the fleet's nodes are sorted
-        self._rows = array("q")  # in that order
+        self._names: list[str] = []  # the sort keys of all nodes, in ascending order
+        self._rows = array("q")  # the nodes' rows, parallel to ``_names``
         self._name_stream = fleet.kernel.rng("karpenter/names")
-        fleet.on_change.append(self._node_came_or_went)
+        fleet.on_change.append(self._on_fleet_change)
         self._fleet_version = -1
         self._choices: Choices | None = None
-        self._ranking, self._after_ns_G = Ranking(), np.zeros(0, np.int64)
+        self._ranking, self._consolidate_after_ns_G = Ranking(), np.zeros(0, np.int64)
         self._open_keys: set[str] = set()
         self._available: object = None
-        self.keeps_spot_nodes = False  # no spot node can be replaced
+        self.keeps_spot_nodes = False  # True if no spot node can be replaced by a cheaper node
 
     def set_node_pool(self, name: str, pool: NodePool | None) -> None:
         """Add, replace or remove a NodePool."""
         self.node_pools = {key: each for key, each in {**self.node_pools, name: pool}.items() if each is not None}
-        self.has_own_pools, self._built_for, self._open_keys = True, None, open_keys(list(self.node_pools.values()))
+        self.has_given_pools, self._catalogues_version, self._open_keys = True, None, open_keys(list(self.node_pools.values()))
 
     def group_of(self, node: Node) -> int:
-        """The catalogue of a node's NodePool. The default NodePool takes every node of a pool.
+        """Return the index of the catalogue of a node's NodePool, or -1. The default NodePool manages every node that belongs to a pool.
 
-        A node that was made from a pool's ``count`` goes to the first NodePool that could have launched it.
+        A node that was created from a pool's ``count`` is assigned to the first NodePool that could have launched it.
         """
-        if not self.has_own_pools:
+        if not self.has_given_pools:
             return 0 if node.offering else -1
         labels = labels_of(node.obj)
         name = labels.get(NODE_POOL_LABEL)
@@ -95,17 +103,19 @@ class State:
         return next((each.index for each in self.catalogues if each.pool.name == name), -1)
 
     def refresh(self, now_ns: int) -> None:
-        """Follow the NodePools, the DaemonSets, the nodes and the cloud."""
+        """Update the catalogues, limits and available offerings after changes of NodePools, DaemonSets, nodes or the cloud."""
         if self._open_keys:
-            self._note_wanted(self._open_keys)
-        if self._built_for != (version := (self.view.daemons.version, sum(map(len, self._wanted.values())))):
-            self._built_for, self._fleet_version, self._choices, self._available = version, -1, None, None
-            pools = list(self.node_pools.values()) if self.has_own_pools else [DEFAULT_NODE_POOL]
-            self._build(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
+            self._record_requested_values(self._open_keys)
+        version = (self.view.daemons.version, sum(map(len, self._requested_values.values())))
+        if self._catalogues_version != version:
+            self._catalogues_version = version
+            self._fleet_version, self._choices, self._available = -1, None, None  # invalidate what is derived from the catalogues
+            pools = list(self.node_pools.values()) if self.has_given_pools else [DEFAULT_NODE_POOL]
+            self._build_catalogues(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
         if self._fleet_version != self._fleet.version or self.hidden_ns:
             self._fleet_version = self._fleet.version
             self.hidden_ns = {offering: until_ns for offering, until_ns in self.hidden_ns.items() if until_ns > now_ns}
-            self._limits = {each.pool.name: self.left(each) for each in self.catalogues if each.pool.limits}
+            self._limits = {each.pool.name: self.remaining_limits(each) for each in self.catalogues if each.pool.limits}
             self._update_available()
 
     def _update_available(self) -> None:
@@ -115,16 +125,18 @@ class State:
             for catalogue in self.catalogues:
                 catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
                 catalogue.available_C &= not catalogue.pool.is_static
-            self.keeps_spot_nodes = SPOT_TO_SPOT not in self.options.feature_gates and all(map(_is_all_spot_too, self.catalogues))
+            self.keeps_spot_nodes = SPOT_TO_SPOT not in self.options.feature_gates and all(
+                map(_has_spot_for_all_on_demand, self.catalogues)
+            )
 
     def survey(self, takes_ready: bool, now_ns: int) -> Survey:
-        """The candidates for disruption. A node that a pending Pod is expected on is none."""
+        """Return the candidates for disruption. Nodes that are planned for a pending Pod are excluded."""
         pending, at = self.view.pending, self.view.at
         planned = {node.row for uid, node in self.planned.items() if uid in pending and at.get(node.row) is node}
-        return Survey(self.view.columns, self._ranking, self._after_ns_G, NEVER_NS, planned, takes_ready, now_ns)
+        return Survey(self.view.columns, self._ranking, self._consolidate_after_ns_G, NEVER_NS, planned, takes_ready, now_ns)
 
     def choices(self) -> Choices:
-        """The choices of all NodePools."""
+        """Return the free resources and prices of all NodePools' choices, cheapest first, for the consolidation precheck."""
         table, width = self.view.table, self.view.table.rows.column_count
         if self._choices is None or self._choices.width != width:
             offered = [(choice.offering, row) for each in self.catalogues for choice, row in zip(each.choices, each.rows_C.tolist())]
@@ -136,51 +148,51 @@ class State:
         return self._choices
 
     def is_available(self, offering: Offering) -> bool:
-        """Whether Karpenter believes that it can launch an offering."""
+        """Return whether Karpenter would try to launch an offering: it has not failed recently, and its pool is below its ``max``."""
         return offering not in self.hidden_ns and self._fleet.sizes[offering.pool.name] < offering.pool.max
 
-    def _note_wanted(self, keys: set[str]) -> None:
+    def _record_requested_values(self, keys: set[str]) -> None:
         for pod in self.view.pending.values():
             required = pod.facts.node_rules.required
             for each in (*required.labels, *(each for term in required.terms or () for each in term)):
                 if each.key in keys and each.operator == "In":
-                    self._wanted.setdefault(each.key, {}).update(dict.fromkeys(each.values))
+                    self._requested_values.setdefault(each.key, {}).update(dict.fromkeys(each.values))
 
-    def _build(self, pools: Sequence[NodePool], now_ns: int) -> None:
+    def _build_catalogues(self, pools: Sequence[NodePool], now_ns: int) -> None:
         for catalogue in self.catalogues:
             catalogue.close()
-        is_missing = not (self.has_own_pools or self.catalogues)
+        is_missing = not (self.has_given_pools or self.catalogues)
         if is_missing and any(NODE_POOL_LABEL in labels_of(node.obj) for node in self.view.nodes.values()):
             self._warn("the nodes name NodePools, but none is given; a default one without limits or requirements stands in", "karpenter")
         offerings = self._fleet.cloud.offerings
         self.catalogues = [
-            Catalogue(self.view, pool, index, select(pool, pools, offerings, self._wanted, self._warn), now_ns)
+            Catalogue(self.view, pool, index, select(pool, pools, offerings, self._requested_values, self._warn), now_ns)
             for index, pool in enumerate(pools)
         ]
         has_soft_taints = any(each.soft_taints for each in self.catalogues)
         self._relaxations = Relaxations(self.view, self.options.preference_policy == "Respect", has_soft_taints)
-        self._after_ns_G = np.array([pool.consolidate_after_ns for pool in pools], np.int64)
+        self._consolidate_after_ns_G = np.array([pool.consolidate_after_ns for pool in pools], np.int64)
         for node in self.view.nodes.values():
             if self.view.phase(node) != PROBE:
                 self.view.columns.group_N[node.row] = self.group_of(node)
 
-    def left(self, catalogue: Catalogue, counts_deleting: bool = False) -> dict[str, int]:
-        """What is left of a NodePool's limits. As upstream, it does not count the nodes that are being removed."""
-        columns, left = self.view.columns, dict(catalogue.pool.limits)
+    def remaining_limits(self, catalogue: Catalogue, counts_deleting: bool = False) -> dict[str, int]:
+        """Return what remains of a NodePool's limits. As upstream, nodes being removed count only with ``counts_deleting``."""
+        columns, remaining = self.view.columns, dict(catalogue.pool.limits)
         rows = ((columns.group_N == catalogue.index) & ((columns.phase_N != DELETING) | counts_deleting)).nonzero()[0].tolist()
-        for node in map(self.view.at.__getitem__, rows) if left else ():
-            _add_capacity(left, node, -1)
-        return left
+        for node in map(self.view.at.__getitem__, rows) if remaining else ():
+            _add_capacity(remaining, node, -1)
+        return remaining
 
     def note_taints(self, node: Node) -> None:
-        """Follow a node's PreferNoSchedule taints."""
+        """Update ``soft_taints`` for a node."""
         self.soft_taints.pop(node.row, None)
         if taints := taints_of((node.obj.get("spec") or {}).get("taints"), PREFER_NO_SCHEDULE):
             self.soft_taints[node.row] = taints
 
-    def _node_came_or_went(self, node: Node, has_come: bool) -> None:
-        """A launched node is sorted by the name of its NodeClaim: the NodePool's, with a random suffix."""
-        if not has_come:
+    def _on_fleet_change(self, node: Node, is_added: bool) -> None:
+        """Keep the nodes sorted by name. A launched node sorts by the name of its NodeClaim: the NodePool's name with a random suffix."""
+        if not is_added:
             index = self._rows.index(node.row)
             del self._names[index], self._rows[index]
             self.soft_taints.pop(node.row, None)
@@ -195,12 +207,12 @@ class State:
     # ---- the inputs of a batch -----------------------------------------------------------------------------------------------
 
     def batch(self, trial: Trial, pending: Iterable[Pod], leaving: Sequence[Node] = ()) -> Batch:
-        """An unsolved batch of these Pods, and of those of the leaving nodes and of the nodes that are being removed."""
+        """Return an unsolved batch of the ``pending`` Pods, the Pods of the ``leaving`` nodes, and those of nodes already being removed."""
         displaced = [pod for node in leaving for pod in node.movable.values()] + self.displaced_pods()
         pods = [*pending, *displaced]
         topology = self._topology(pods, leaving)
         for pod in displaced:
-            if pod.node is not None and not pod.is_simple:  # its own volumes and devices must not keep it out
+            if pod.node is not None and not pod.is_simple:  # free the Pod's volumes and devices, which would block its replacement
                 trial.lift([pod], pod.node.row)
         limits = {name: dict(left) for name, left in self._limits.items()}
         for node in leaving if limits else ():
@@ -210,19 +222,19 @@ class State:
     def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node]) -> Topology | None:
         if not self.view.table.index_of_pods.carriers and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
             return None
-        topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.draws)
+        topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.make_stream)
         return None if topology.is_empty else topology
 
     def destinations(self) -> Search:
-        """A search over the ready nodes by name, then the upcoming ones."""
+        """Return a first-fit search over the ready nodes in order of name, followed by the starting nodes."""
         return self.view.search(READY, UPCOMING, order_K=self._rows)
 
     def displaced_pods(self) -> list[Pod]:
-        """The Pods of the nodes that are being removed that need another node."""
+        """Return the Pods that need another node because theirs is being removed."""
         view, now_ns = self.view, self._fleet.kernel.now_ns
         pods = [pod for row in view.rows(DELETING) for pod in view.at[row].movable.values()]
         return [pod for pod in pods if not is_pinned(view, pod, now_ns)] if view.undisruptable or view.budgets else pods
 
-    def hopeful_pods(self) -> list[Pod]:
-        """The pending Pods, without those that fit nowhere even with all nodes."""
-        return [pod for uid, pod in self.view.pending.items() if uid not in self.hopeless]
+    def placeable_pending_pods(self) -> list[Pod]:
+        """Return the pending Pods, except those in ``unplaceable_uids``."""
+        return [pod for uid, pod in self.view.pending.items() if uid not in self.unplaceable_uids]

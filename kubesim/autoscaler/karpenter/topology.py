@@ -1,6 +1,9 @@
-"""Karpenter's own account of spread and Pod affinity during one batch. It differs from the scheduler's, so it can stall or overbuy.
+"""Karpenter's implementation of topology spread and Pod affinity, for one batch of Pods.
 
-Dimension key: N rows of the node table when the batch began. Upstream: provisioning/scheduling/topology.go.
+It differs from kube-scheduler's, so Karpenter can leave Pods pending or launch too many nodes. Each rule has a *group* that counts matching
+Pods by domain. A claim is a node to launch, and a variant is a Pod's requirements after some preferences were dropped.
+
+Dimension key: N rows of the node table (one per node) when the batch began. Upstream: provisioning/scheduling/topology.go.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -15,7 +18,7 @@ from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.node_pools import taints_of
 from kubesim.autoscaler.karpenter.preferences import SPREADS, Relaxations, Tolerations, Variant, tolerates_all
 from kubesim.autoscaler.karpenter.requirements import Requirements, current_key
-from kubesim.autoscaler.karpenter.topology_groups import Asker, Counts, DomainGroup, Flags, Group, HostGroup, Kind, Rule
+from kubesim.autoscaler.karpenter.topology_groups import Counts, DomainGroup, Flags, Group, HostGroup, IncomingPod, Kind, Rule
 from kubesim.autoscaler.records import READY, UNREADY, Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
@@ -23,26 +26,26 @@ from kubesim.scheduler.state import HARD, REQUIRED_ANTI, AffinityTerm, GroupKey,
 
 
 class Constraint(NamedTuple):
-    """A group that has a say about a Pod."""
+    """A group that restricts where a Pod may go, with the properties of that Pod that the group needs."""
 
     group: Group
-    asker: Asker
+    incoming: IncomingPod
 
 
 class Topology:
-    """The groups of a batch's Pods, and the inverse groups: those of the Pods whose anti-affinity repels others.
+    """The groups for the rules of a batch's Pods, and the *inverse* groups, which count the Pods that have a required anti-affinity term.
 
-    It must be made before the trial moves any Pod.
+    Create it before any Pod is moved in the node table.
 
     Args:
-        view: The autoscaler's view.
-        pods: The batch's Pods. Those that are bound do not count where they are.
-        catalogues: Their NodePools give the domains that have no node yet.
-        leaving: The rows of the nodes that would be removed, whose domains are then not known.
-        make_stream: Gives the stream that breaks ties between domains.
+        view: The autoscaler's copy of the cluster.
+        pods: The batch's Pods. Bound ones are not counted on their current nodes.
+        catalogues: What each NodePool can launch. They contribute the domains that have no node yet.
+        leaving: The rows of the nodes that would be removed. They contribute no domains.
+        make_stream: Returns the random stream that breaks ties between domains.
 
     Attributes:
-        has_drawn: A tie was broken, so another batch may decide otherwise.
+        has_drawn: Whether a tie was broken at random, so that another batch may decide differently.
     """
 
     def __init__(
@@ -55,53 +58,58 @@ class Topology:
         make_stream: Callable[[], Stream],
     ) -> None:
         self._view, self._catalogues, self._make_stream = view, catalogues, make_stream
-        self._row_count, self.has_drawn = view.table.row_count, False
+        self._row_count, self.has_broken_tie = view.table.row_count, False
         phase_N = view.columns.phase_N[: self._row_count]
         self._is_real_N = phase_N >= READY
         self._is_active_N = (phase_N == READY) | (phase_N == UNREADY)
         self._is_active_N[list(leaving)] = False
-        self._alike: dict[GroupKey, list[Pod]] = {}
+        self._pods_by_key: dict[GroupKey, list[Pod]] = {}
         for pod in pods:
-            self._alike.setdefault(pod.info.group_key(), []).append(pod)
+            self._pods_by_key.setdefault(pod.info.group_key(), []).append(pod)
         self._counts: dict[PodSelector, Counts] = {}
         self._groups: dict[Rule, Group] = {}
-        self._inverse = {term: self._inverse_group(term, owners) for term, owners in self._repelling_terms(pods).items()}
+        self._inverse_groups = {term: self._inverse_group(term, owners) for term, owners in self._anti_affinity_terms(pods).items()}
         self._constraints: dict[tuple[Variant, GroupKey], list[Constraint]] = {}
-        self._selecting: dict[GroupKey, list[Group]] = {}
+        self._groups_selecting: dict[GroupKey, list[Group]] = {}
         for pod in pods:
             self.constraints(pod, relaxations.of(pod)[0])
 
     @property
     def is_empty(self) -> bool:
-        """Whether no Pod of the batch has or meets any rule."""
-        return not (self._groups or self._inverse)
+        """Whether no rule applies to any Pod of the batch."""
+        return not (self._groups or self._inverse_groups)
 
-    # ---- questions -----------------------------------------------------------------------------------------------------------
+    # ---- queries -------------------------------------------------------------------------------------------------------------
 
     def constraints(self, pod: Pod, variant: Variant) -> list[Constraint]:
-        """The groups of a Pod's own rules, and the inverse groups that select it."""
+        """Return a Pod's constraints: the groups of its own rules, and the inverse groups that select it."""
         key, namespace, labels = (variant, pod.info.group_key()), pod.info.namespace, pod.info.labels
         if key not in self._constraints:
-            own = [self._group(rule, variant.tolerations) for rule in self._rules(pod, variant)]
-            repelling = [group for group in self._inverse.values() if group.rule.selector.matches(namespace, labels)]
-            askers = (Asker(group.rule.selector.matches(namespace, labels), variant.strict) for group in own + repelling)
-            self._constraints[key] = list(map(Constraint, own + repelling, askers))
+            own_groups = [self._group(rule, variant.tolerations) for rule in self._rules(pod, variant)]
+            inverse_groups = [group for group in self._inverse_groups.values() if group.rule.selector.matches(namespace, labels)]
+            incoming_pods = (
+                IncomingPod(group.rule.selector.matches(namespace, labels), variant.strict) for group in own_groups + inverse_groups
+            )
+            self._constraints[key] = list(map(Constraint, own_groups + inverse_groups, incoming_pods))
         return self._constraints[key]
 
     def narrowed(self, claim: Claim, requirements: Requirements, constraints: Sequence[Constraint]) -> Requirements | Constraint:
-        """A claim's requirements with the domains that a Pod needs, or the constraint that refuses. Each group chooses on its own."""
+        """Return a claim's requirements plus the domains that a Pod needs, or else the constraint that rejects the claim.
+
+        Each group picks its domains independently of the others.
+        """
         narrowed = requirements
         for constraint in constraints:
-            demands = constraint.group.demands(constraint.asker, claim, requirements, self._draw)
+            demands = constraint.group.demands(constraint.incoming, claim, requirements, self._break_tie)
             if demands is None:
                 return constraint
             narrowed = narrowed.plus(demands) if demands else narrowed
         return narrowed
 
-    def _draw(self, domains: Sequence[str]) -> str:
+    def _break_tie(self, domains: Sequence[str]) -> str:
         if len(domains) == 1:
             return domains[0]
-        self.has_drawn = True
+        self.has_broken_tie = True
         return self._stream.choice(domains)
 
     @cached_property
@@ -111,21 +119,23 @@ class Topology:
     # ---- placements ----------------------------------------------------------------------------------------------------------
 
     def add_to_row(self, pod: Pod, row: int) -> None:
-        """A Pod was placed on an existing or upcoming node."""
-        for group in self._counting(pod):
+        """Count a Pod that was placed on an existing or starting node."""
+        for group in self._groups_counting(pod):
             group.add_to_row(row)
 
     def add_to_claim(self, pod: Pod, claim: Claim) -> None:
-        """A Pod has joined a claim."""
-        for group in self._counting(pod):
+        """Count a Pod that was added to a claim."""
+        for group in self._groups_counting(pod):
             if _counts_on_claim(group.rule, claim):
                 group.add_to_claim(claim, claim.requirements)
 
-    def _counting(self, pod: Pod) -> list[Group]:
+    def _groups_counting(self, pod: Pod) -> list[Group]:
         key, namespace = pod.info.group_key(), pod.info.namespace
-        if key not in self._selecting:
-            self._selecting[key] = [group for rule, group in self._groups.items() if rule.selector.matches(namespace, pod.info.labels)]
-        return self._selecting[key] + [self._inverse[term] for term in _anti_terms(pod)]
+        if key not in self._groups_selecting:
+            self._groups_selecting[key] = [
+                group for rule, group in self._groups.items() if rule.selector.matches(namespace, pod.info.labels)
+            ]
+        return self._groups_selecting[key] + [self._inverse_groups[term] for term in _required_anti_terms(pod)]
 
     # ---- making groups -------------------------------------------------------------------------------------------------------
 
@@ -142,30 +152,34 @@ class Topology:
                 yield Rule(kind, current_key(term.topology_key), term.selector)
 
     def _group(self, rule: Rule, tolerations: Tolerations) -> Group:
-        """A rule that only a later variant has starts from the cluster's counts, without this batch's placements, as upstream's does."""
+        """Return the group of a rule, and create it on first use.
+
+        As upstream, a group that is first needed for a later variant starts from the cluster's counts and misses this batch's placements.
+        """
         if rule not in self._groups:
             is_counted_N = self._counted_N(rule)
             count_N = self._count_N(rule.selector) * is_counted_N
-            for_domains = rule.tolerations if rule.kind is Kind.SPREAD else tolerations
-            self._groups[rule] = self._make_group(rule, count_N, is_counted_N, for_domains)
-            self._selecting = {}
+            domain_tolerations = rule.tolerations if rule.kind is Kind.SPREAD else tolerations
+            self._groups[rule] = self._make_group(rule, count_N, is_counted_N, domain_tolerations)
+            self._groups_selecting = {}
         return self._groups[rule]
 
     def _make_group(
-        self, rule: Rule, count_N: Counts, is_counted_N: Flags, tolerations: Tolerations | None, knows_nodes: bool = True
+        self, rule: Rule, count_N: Counts, is_counted_N: Flags, tolerations: Tolerations | None, includes_nodes: bool = True
     ) -> Group:
-        """The domains are those of all NodePools that ``tolerations`` allow, and with ``knows_nodes`` those of the nodes."""
+        """Create a group. Its domains come from the NodePools that ``tolerations`` allow, and with ``includes_nodes`` from the nodes."""
         if rule.key == HOSTNAME:
             return HostGroup(rule, count_N, is_counted_N)
         column = self._view.table.label_column(rule.key)
         catalogues = (each for each in self._catalogues if tolerations is None or tolerates_all(tolerations, each.taints))
         domains = {domain for each in catalogues for domain in each.domains(rule.key)}
-        if knows_nodes:
+        if includes_nodes:
             ids = np.unique(column.ids_N[: self._row_count][self._is_active_N & is_counted_N]).tolist()
             domains.update(filter(None, map(column.values.__getitem__, ids)))
         return DomainGroup(rule, count_N, is_counted_N, column, domains)
 
     def _counted_N(self, rule: Rule) -> Flags:
+        """Return a mask of the nodes whose Pods count for a rule."""
         is_counted_N = np.ones(self._row_count, bool)
         if rule.node_filter is not None:
             is_counted_N &= rule.node_filter.match_rows(self._view.table, None)[: self._row_count]
@@ -175,41 +189,41 @@ class Topology:
         return is_counted_N
 
     def _count_N(self, selector: PodSelector) -> Counts:
-        """The selected Pods of each node, without terminating ones and those of the batch."""
+        """Return the number of selected Pods on each node, excluding terminating Pods and the Pods of the batch."""
         if selector not in self._counts:
-            question = PodQuery((selector,), counts_terminating=False)
-            moving = (pod for key, pods in self._alike.items() if question.matches(key) for pod in pods)
-            self._counts[selector] = self._without(self._view.table.index_of_pods.counter(question).dense(self._row_count), moving)
+            query = PodQuery((selector,), counts_terminating=False)
+            batch_pods = (pod for key, pods in self._pods_by_key.items() if query.matches(key) for pod in pods)
+            self._counts[selector] = self._subtract_pods(self._view.table.index_of_pods.counter(query).dense(self._row_count), batch_pods)
         return self._counts[selector]
 
-    def _without(self, count_N: Counts, moving: Iterable[Pod]) -> Counts:
+    def _subtract_pods(self, count_N: Counts, batch_pods: Iterable[Pod]) -> Counts:
         left_N: Counts = (count_N * self._is_real_N).astype(np.int64)
-        for pod in moving:
+        for pod in batch_pods:
             if pod.node is not None:
                 left_N[pod.node.row] -= 1
         return left_N
 
-    def _repelling_terms(self, pods: Sequence[Pod]) -> dict[AffinityTerm, list[Pod]]:
-        """The required anti-affinity terms that the batch's Pods have or meet, each with the batch's Pods that have it."""
+    def _anti_affinity_terms(self, pods: Sequence[Pod]) -> dict[AffinityTerm, list[Pod]]:
+        """Map each required anti-affinity term that the batch's Pods have or are selected by to the batch's Pods that have it."""
         index, objects = self._view.table.index_of_pods, self._view.engine.objects
         terms: dict[AffinityTerm, list[Pod]] = {}
-        for namespace, labels, _ in self._alike if index.carriers else ():
+        for namespace, labels, _ in self._pods_by_key if index.carriers else ():
             carriers = index.meaning(namespace, dict(labels), objects.namespace_labels(namespace))
             terms |= {each.term: [] for each in carriers if each.size and each.term.kind == REQUIRED_ANTI}
         for pod in pods:
-            for term in _anti_terms(pod):
+            for term in _required_anti_terms(pod):
                 terms.setdefault(term, []).append(pod)
         return terms
 
     def _inverse_group(self, term: AffinityTerm, owners: list[Pod]) -> Group:
         rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_own(term, self._view.engine.objects).selector)
         carrier = self._view.table.index_of_pods.carriers.get(term)
-        count_N = self._without(np.zeros(self._row_count, np.int64) if carrier is None else carrier.dense(self._row_count), owners)
+        count_N = self._subtract_pods(np.zeros(self._row_count, np.int64) if carrier is None else carrier.dense(self._row_count), owners)
         tolerations = owners[0].facts.node_rules.tolerations if owners else None
-        return self._make_group(rule, count_N, np.ones(self._row_count, bool), tolerations, knows_nodes=False)
+        return self._make_group(rule, count_N, np.ones(self._row_count, bool), tolerations, includes_nodes=False)
 
 
-def _anti_terms(pod: Pod) -> list[AffinityTerm]:
+def _required_anti_terms(pod: Pod) -> list[AffinityTerm]:
     return [term for term in pod.facts.terms(pod.info.namespace) if term.kind == REQUIRED_ANTI]
 
 

@@ -1,6 +1,8 @@
-"""A topology group counts, by domain, the Pods that one spread constraint or affinity term selects, and says where the next may go.
+"""Karpenter's topology groups. A group counts, by domain, the Pods that one spread constraint or affinity term selects.
 
-Dimension key: N rows of the node table when the batch began. Upstream: provisioning/scheduling/topologygroup.go.
+From those counts it decides on which nodes and claims (nodes to launch) the next Pod may go. ``topology.py`` creates the groups.
+
+Dimension key: N rows of the node table (one per node) when the batch began. Upstream: provisioning/scheduling/topologygroup.go.
 """
 
 from collections import Counter
@@ -17,7 +19,7 @@ from kubesim.scheduler.state import LabelColumn, PodSelector, Required, Requirem
 
 Flags = NDArray[np.bool_]
 Counts = NDArray[np.int64]
-Draw = Callable[[Sequence[str]], str]  # one of these at random
+TieBreaker = Callable[[Sequence[str]], str]  # picks one of the domains at random
 
 
 class Kind(Enum):
@@ -29,7 +31,10 @@ class Kind(Enum):
 
 
 class Rule(NamedTuple):
-    """Pods with equal rules share a group. Only Pods on the nodes that ``node_filter`` and ``tolerations`` allow count; None allows all."""
+    """A spread constraint or affinity term. Pods with equal rules share a group.
+
+    Only Pods on nodes that ``node_filter`` and ``tolerations`` allow are counted. None allows all nodes.
+    """
 
     kind: Kind
     key: str
@@ -40,37 +45,41 @@ class Rule(NamedTuple):
     tolerations: Tolerations | None = None
 
 
-class Asker(NamedTuple):
-    """The Pod that asks a group: whether the group's selector selects it, and its requirements without preferences."""
+class IncomingPod(NamedTuple):
+    """The Pod being placed: whether the group's selector selects it, and its node requirements without preferences."""
 
     is_selected: bool
     strict: Requirements
 
 
 class HostGroup:
-    """A group over hostnames. A new claim is always an empty domain, so the least count of a spread is 0."""
+    """A group whose domains are hostnames. A new claim is always an empty domain, so the minimum count of a spread is 0."""
 
     def __init__(self, rule: Rule, count_N: Counts, is_counted_N: Flags) -> None:
         self.rule, self._count_N, self._is_counted_N = rule, count_N, is_counted_N
-        self._claims: Counter[Hashable] = Counter()
+        self._count_by_claim: Counter[Hashable] = Counter()
         self._is_empty = not count_N.any()
 
-    def _allowed_counts(self, asker: Asker) -> tuple[float, float]:
+    def _allowed_counts(self, incoming: IncomingPod) -> tuple[float, float]:
+        """Return the minimum and the maximum number of selected Pods that a host may already have."""
         if self.rule.kind is Kind.SPREAD:
-            return 0, self.rule.max_skew - asker.is_selected
+            return 0, self.rule.max_skew - incoming.is_selected
         if self.rule.kind is Kind.ANTI_AFFINITY:
             return 0, 0
-        return 0 if asker.is_selected and self._is_empty else 1, np.inf
+        is_first_match = incoming.is_selected and self._is_empty  # the first Pod with affinity to itself may go anywhere
+        return (0 if is_first_match else 1), np.inf
 
-    def open_N(self, asker: Asker) -> Flags:
-        """The nodes that may take a Pod."""
-        low, high = self._allowed_counts(asker)
+    def open_N(self, incoming: IncomingPod) -> Flags:
+        """Return a mask of the nodes that may take the Pod."""
+        low, high = self._allowed_counts(incoming)
         return (low <= self._count_N) & (self._count_N <= high)
 
-    def demands(self, asker: Asker, claim: Hashable, requirements: Requirements, draw: Draw) -> list[Requirement] | None:
-        """What a claim must require in order to take a Pod; None if it cannot."""
-        low, high = self._allowed_counts(asker)
-        return [] if low <= self._claims[claim] <= high else None
+    def demands(
+        self, incoming: IncomingPod, claim: Hashable, requirements: Requirements, break_tie: TieBreaker
+    ) -> list[Requirement] | None:
+        """Return the requirements to add to a claim so that it can take the Pod, or None if it cannot."""
+        low, high = self._allowed_counts(incoming)
+        return [] if low <= self._count_by_claim[claim] <= high else None
 
     def add_to_row(self, row: int) -> None:
         """Count a Pod on a node."""
@@ -80,12 +89,12 @@ class HostGroup:
 
     def add_to_claim(self, claim: Hashable, requirements: Requirements) -> None:
         """Count a Pod on a claim."""
-        self._claims[claim] += 1
+        self._count_by_claim[claim] += 1
         self._is_empty = False
 
 
 class DomainGroup:
-    """A group over the values of any other label. ``counts`` has every domain that Karpenter knows, also one where it cannot launch."""
+    """A group over any label other than the hostname. ``counts`` includes known domains in which Karpenter cannot launch."""
 
     def __init__(self, rule: Rule, count_N: Counts, is_counted_N: Flags, column: LabelColumn, domains: Iterable[str]) -> None:
         self.rule, self._is_counted_N, self._values = rule, is_counted_N, column.values
@@ -95,37 +104,42 @@ class DomainGroup:
             if count and value is not None:
                 self.counts[value] = int(count)
 
-    def _own_counts(self, asker: Asker) -> dict[str, int]:
-        return {domain: count for domain, count in self.counts.items() if asker.strict.allows(self.rule.key, domain)}
+    def _eligible_counts(self, incoming: IncomingPod) -> dict[str, int]:
+        return {domain: count for domain, count in self.counts.items() if incoming.strict.allows(self.rule.key, domain)}
 
-    def allowed(self, asker: Asker) -> list[str]:
-        """The domains that may take a Pod."""
-        rule, counts = self.rule, self._own_counts(asker)
+    def allowed(self, incoming: IncomingPod) -> list[str]:
+        """Return the domains that may take the Pod."""
+        rule, counts = self.rule, self._eligible_counts(incoming)
         if rule.kind is Kind.SPREAD:
             least = min(counts.values(), default=0) if len(counts) >= rule.domain_count_min else 0
-            return [domain for domain, count in counts.items() if count + asker.is_selected - least <= rule.max_skew]
+            return [domain for domain, count in counts.items() if count + incoming.is_selected - least <= rule.max_skew]
         if rule.kind is Kind.ANTI_AFFINITY:
             return [domain for domain, count in counts.items() if not count]
         occupied = [domain for domain, count in counts.items() if count]
-        return occupied or (list(counts) if asker.is_selected else [])
+        return occupied or (list(counts) if incoming.is_selected else [])
 
-    def open_N(self, asker: Asker) -> Flags:
-        """The nodes that may take a Pod."""
-        is_open = np.zeros(len(self._values) + 1, bool)  # by value; the last stands for those of no node
-        is_open[list(map(self._values.find, self.allowed(asker)))] = True
+    def open_N(self, incoming: IncomingPod) -> Flags:
+        """Return a mask of the nodes that may take the Pod."""
+        is_open = np.zeros(len(self._values) + 1, bool)  # by value id; the extra last element absorbs domains that no node has
+        is_open[list(map(self._values.find, self.allowed(incoming)))] = True
         return is_open[self._id_N]
 
-    def demands(self, asker: Asker, claim: Hashable, requirements: Requirements, draw: Draw) -> list[Requirement] | None:
-        """What a claim must require in order to take a Pod; None if it cannot. Whether the domain has an offering plays no part."""
-        allowed = self.allowed(asker)
+    def demands(
+        self, incoming: IncomingPod, claim: Hashable, requirements: Requirements, break_tie: TieBreaker
+    ) -> list[Requirement] | None:
+        """Return the requirements to add to a claim so that it can take the Pod, or None if it cannot.
+
+        This does not check whether a node can actually be launched in the chosen domain.
+        """
+        allowed = self.allowed(incoming)
         domains = [domain for domain in allowed if requirements.allows(self.rule.key, domain)]
         if not domains:
             return None
         if self.rule.kind is Kind.SPREAD:
             least = min(map(self.counts.__getitem__, domains))
-            domains = [draw([domain for domain in domains if self.counts[domain] == least])]
+            domains = [break_tie([domain for domain in domains if self.counts[domain] == least])]
         elif self.rule.kind is Kind.AFFINITY and not self.counts[domains[0]]:
-            domains = sorted({draw(domains), draw(allowed)})  # the first Pod that seeks its like: upstream picks twice
+            domains = sorted({break_tie(domains), break_tie(allowed)})  # upstream picks twice for the first Pod with self-affinity
         return [Requirement(self.rule.key, "In", tuple(domains))]
 
     def add_to_row(self, row: int) -> None:
@@ -135,8 +149,11 @@ class DomainGroup:
             self.counts[domain] = self.counts.get(domain, 0) + 1
 
     def add_to_claim(self, claim: Hashable, requirements: Requirements) -> None:
-        """Count a Pod on a claim. While the claim's domain is open, the Pod is in none, but for anti-affinity it is in all of them."""
-        domains = requirements.listed(self.rule.key) or ()
+        """Count a Pod on a claim.
+
+        While the claim has several possible domains, the Pod counts in all of them for anti-affinity, and in none for other rules.
+        """
+        domains = requirements.listed_values(self.rule.key) or ()
         for domain in domains if len(domains) == 1 or self.rule.kind is Kind.ANTI_AFFINITY else ():
             self.counts[domain] = self.counts.get(domain, 0) + 1
 
