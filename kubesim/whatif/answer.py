@@ -7,16 +7,16 @@ from dataclasses import asdict, dataclass, field
 from kubesim.report import Report, Section
 from kubesim.types import Object
 
-LAST = ("warnings", "assumptions")
+TRAILING_KEYS = ("warnings", "assumptions")
 
 
 @dataclass(kw_only=True)
 class Answer(ABC):
-    """The answer to a question.
+    """The result of a what-if question.
 
     Attributes:
-        warnings: What may make this answer wrong, the most specific first.
-        assumptions: What else was assumed about the dump.
+        warnings: Circumstances that may make this answer wrong, the most specific first.
+        assumptions: Other assumptions made when the cluster dump was loaded, which should not affect this answer.
     """
 
     warnings: list[str] = field(default_factory=list)
@@ -43,7 +43,11 @@ class Answer(ABC):
     def as_dict(self) -> Object:
         """The answer as ``--json`` prints it."""
         fields = asdict(self)
-        return {"summary": str(self), "harmful": self.harmful, **{key: fields[key] for key in sorted(fields, key=LAST.__contains__)}}
+        return {
+            "summary": str(self),
+            "harmful": self.harmful,
+            **{key: fields[key] for key in sorted(fields, key=TRAILING_KEYS.__contains__)},
+        }
 
     def report(self) -> Report:
         """The answer as a report; ``report().write("answer.html")`` saves it."""

@@ -1,4 +1,7 @@
-"""Measure how long Services and PodDisruptionBudgets have too few serving Pods. The counts come from ``observe/replicas.py``."""
+"""Measure how long Services and PodDisruptionBudgets have too few serving Pods during a what-if experiment.
+
+The counts come from ``observe/replicas.py``, where a *group* is the Pods that one object selects, keyed by (namespace, kind, name).
+"""
 
 from itertools import pairwise
 
@@ -23,7 +26,7 @@ class Availability:
         self._replicas = replicas
         self._start_ns = now_ns
         self._needed = {key: min(count, replicas.groups[key].ready) for key, count in needs.items()}
-        replicas.indexed()  # once, instead of in each branch
+        replicas.indexed()  # build the indexes once now, instead of in each forked copy of the cluster
 
     def selecting(self, pod: Object) -> tuple[str, ...]:
         """The ``namespace/name`` of the groups that select a Pod."""
@@ -31,16 +34,16 @@ class Availability:
 
     def shortages(self) -> dict[str, float | None]:
         """Return each group's total shortage in seconds, the longest first; None if the shortage has not ended."""
-        lasting, ended_ns = [], {}
+        ongoing, ended_ns = [], {}
         for key, needed in self._needed.items():
             group = self._replicas.groups[key]
             if group.ready < needed:
-                lasting.append(_name(key))
+                ongoing.append(_name(key))
             elif group.changed_ns >= self._start_ns:
                 spans = ((row, after.time_ns - max(row.time_ns, self._start_ns)) for row, after in pairwise(group.rows(self._start_ns)))
                 ended_ns[_name(key)] = sum(span_ns for row, span_ns in spans if row.ready < needed)
         longest_first = sorted(ended_ns.items(), key=lambda item: -item[1])
-        return dict.fromkeys(sorted(lasting)) | {name: round(short_ns / SECOND, 3) for name, short_ns in longest_first if short_ns}
+        return dict.fromkeys(sorted(ongoing)) | {name: round(short_ns / SECOND, 3) for name, short_ns in longest_first if short_ns}
 
 
 def _name(key: Key) -> str:

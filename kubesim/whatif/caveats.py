@@ -1,4 +1,8 @@
-"""Select the warnings of an answer. Relevant ones come first, and the other assumptions are summarized in one line."""
+"""Choose the warnings of a what-if answer.
+
+Loading a cluster dump involves assumptions. Those that concern the objects in the question become warnings; the rest are listed in
+``assumptions`` and summarized in one line.
+"""
 
 from collections.abc import Collection, Iterable, Iterator
 
@@ -16,7 +20,7 @@ from kubesim.whatif.answer import Answer
 from kubesim.whatif.pods import has_scheduler, is_active, node_of, workload_of
 
 # What goes wrong if the cluster has objects of a kind and the dump does not.
-GAPS = {
+MISSING_KIND_EFFECTS = {
     "PodDisruptionBudget": "no eviction is refused, no quorum is known, and the result may look falsely safe",
     "PersistentVolume": "Pods are not tied to the zone or node of their volume and the result may look falsely safe",
     "CSINode": "nodes attach any number of volumes",
@@ -26,11 +30,13 @@ GAPS = {
 }
 
 
-def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gaps: Iterable[str], names: Iterable[str] = ()) -> None:
-    """Add the warnings that concern ``pods``, the objects in ``names``, and those kinds in ``gaps`` that the dump lacks."""
+def add_warnings(
+    answer: Answer, cluster: Cluster, pods: Collection[Object], needed_kinds: Iterable[str], names: Iterable[str] = ()
+) -> None:
+    """Add the warnings that concern ``pods`` or the objects in ``names``, and one for each of ``needed_kinds`` that the dump lacks."""
     snapshot = cluster.config.snapshot or Snapshot("")
-    kinds = [*gaps, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
-    involved = {*names, *_involved(cluster, pods)}
+    kinds = [*needed_kinds, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
+    involved = {*names, *_involved_keys(cluster, pods)}
     specific, general = [], []
     for problem in (each for each in cluster.warnings if each.source != SUGGESTION):
         text = problem.message if problem.source == snapshot.source else str(problem)
@@ -38,13 +44,13 @@ def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gap
             general.append(text)
             continue
         assumption, subjects = snapshot.subjects[text]
-        if own := [each for each in subjects if each.rpartition(" ")[2] in involved]:
-            specific.append(f"{assumption}: {some(own)}")
+        if relevant := [each for each in subjects if each.rpartition(" ")[2] in involved]:
+            specific.append(f"{assumption}: {some(relevant)}")
         else:
             answer.assumptions.append(text)
     if foreign := sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)}):
         specific.insert(0, f"Pods of other schedulers stay pending unless the scheduler configuration has such a profile: {some(foreign)}")
-    lacking = [f"the dump has no {kind}s; if the cluster has, {GAPS[kind]}" for kind in kinds if snapshot.lacks(kind)]
+    lacking = [f"the dump has no {kind}s; if the cluster has, {MISSING_KIND_EFFECTS[kind]}" for kind in kinds if snapshot.lacks(kind)]
     partial = [text for text in general if text.startswith(PARTIAL)]
     answer.warnings = list(dict.fromkeys([*answer.warnings, *partial, *lacking, *specific, *general]))
     if answer.assumptions:
@@ -52,8 +58,8 @@ def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gap
         answer.warnings.append(f"{others} about the dump should not affect this answer; --json and --report have them")
 
 
-def _involved(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
-    """The keys of Pods and their siblings, of their owners and autoscalers, and of their claims, volumes and classes."""
+def _involved_keys(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
+    """Yield the keys of the Pods, their siblings, owners and HorizontalPodAutoscalers, and their claims, volumes and StorageClasses."""
     samples = {(controller_of(pod) or pod["metadata"]).get("uid"): pod for pod in pods}
     workloads = {workload_of(cluster, pod) for pod in samples.values()}
     yield from map(key_of, pods)
@@ -70,11 +76,11 @@ def _involved(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
         yield from (name, volume or "", value_at(claim, "spec.storageClassName") or "")
 
 
-def competing(cluster: Cluster) -> list[str]:
+def competing_pod_keys(cluster: Cluster) -> list[str]:
     """Return the keys of pending, terminating and finished Pods. Assumptions about them affect any shortage of capacity."""
     return [key_of(pod) for pod in cluster.objects("pods") if not node_of(pod) or not is_active(pod)]
 
 
 def autoscaler_caveat(cluster: Cluster) -> list[str]:
-    """A warning for an answer with pending Pods, if the cluster shows a node autoscaler that is not simulated."""
+    """Return warnings for an answer with pending Pods, if the cluster seems to have a node autoscaler that is not simulated."""
     return [] if cluster.autoscaler else suggestions(cluster.objects)

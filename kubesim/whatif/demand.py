@@ -1,4 +1,7 @@
-"""Handle workloads whose Pods a simulation would not schedule, such as suspended Jobs: rewrite them, or report them as uncounted."""
+"""Prepare manifests for ``capacity`` and ``plan``, so that the simulation creates and schedules all the Pods that they will need.
+
+Some workloads would otherwise be missed, such as suspended Jobs and custom resources. They are rewritten, or reported as uncounted.
+"""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -16,8 +19,9 @@ from kubesim.types import Object
 from kubesim.whatif.pods import has_scheduler, is_active, node_of, workload_of
 from kubesim.workload.manifests import Item, Manifest
 
-SIGNS_OF_PODS = frozenset(("containers", "replicas", "instances", "resources", "podTemplate", "image", "minReplicaCount"))
-SCALED = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
+# A custom resource with one of these fields anywhere in its spec probably creates Pods.
+WORKLOAD_FIELD_NAMES = frozenset(("containers", "replicas", "instances", "resources", "podTemplate", "image", "minReplicaCount"))
+SCALABLE_KINDS = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
 
 
 @dataclass
@@ -37,22 +41,22 @@ class Demand:
 def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False) -> Demand:
     """Rewrite a manifest so that all its Pods are created and scheduled.
 
-    With ``is_applied``, Jobs and bare Pods never finish; otherwise they would seem to fit by running one after another. A custom workload
-    then counts only the replicas that do not exist yet.
+    Set ``is_applied`` if the manifest will be applied to the cluster, as ``plan`` does. Jobs and bare Pods then never finish, because they
+    would otherwise seem to fit by running one after another. A custom workload then counts only the replicas that do not exist yet.
     """
     demand, items = Demand(manifest), list[Item]()
     built_in = {(kind.group, kind.kind): kind.resource for kind in KINDS}
-    minimums = _minimums([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
+    minimums = _minimum_replicas([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
     for item in manifest.items:
-        obj, name = item.object, _name(item.object)
+        obj, name = item.object, _workload_key(item.object)
         resource = built_in.get((obj["apiVersion"].rpartition("/")[0], obj["kind"]))
-        if resource is None and _has_any(obj.get("spec"), SIGNS_OF_PODS):
-            items += _stand_in(cluster, item, max(_count(obj), minimums.get(name, 0)), is_applied, demand)
+        if resource is None and _has_any(obj.get("spec"), WORKLOAD_FIELD_NAMES):
+            items += _substitute_replica_set(cluster, item, max(_replica_count(obj), minimums.get(name, 0)), is_applied, demand)
         elif resource == "cronjobs.batch" and is_applied:
             demand.rewritten.append(f"{name} is left out; give a Job to plan room for its Pods")
         elif resource in TEMPLATES:
-            obj = _runnable(cluster, obj, TEMPLATES[resource], is_applied, demand)
-            items.append(item.with_object(_at_minimum(cluster, obj, resource, minimums.get(name, 0), is_applied, demand)))
+            obj = _made_schedulable(cluster, obj, TEMPLATES[resource], is_applied, demand)
+            items.append(item.with_object(_scaled_to_minimum(cluster, obj, resource, minimums.get(name, 0), is_applied, demand)))
         else:
             items.append(item)
     demand.manifest = replace(manifest, items=tuple(items))
@@ -61,17 +65,17 @@ def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False)
 
 def scale_to_minimums(cluster: Cluster) -> None:
     """Scale workloads up to their HorizontalPodAutoscaler's ``minReplicas`` now. The controller does so even without metrics."""
-    for name, least in _minimums(list(cluster.objects(AUTOSCALERS))).items():
-        namespace, kind, own = name.split("/", 2)
+    for name, minimum in _minimum_replicas(list(cluster.objects(AUTOSCALERS))).items():
+        namespace, kind, object_name = name.split("/", 2)
         resource = cluster.apiserver.registry.of({"apiVersion": "v1" if kind == "ReplicationController" else "apps/v1", "kind": kind})
-        target = resource and kind in SCALED and cluster.apiserver.peek(resource.name, namespace, own)
-        if target and 0 < _count(target) < least:
-            cluster.scale(kind, own, least, namespace)
+        target = resource and kind in SCALABLE_KINDS and cluster.apiserver.peek(resource.name, namespace, object_name)
+        if target and 0 < _replica_count(target) < minimum:
+            cluster.scale(kind, object_name, minimum, namespace)
 
 
 def waiting_demand(cluster: Cluster) -> dict[str, str]:
     """Return the workloads that will need capacity later, with the reason: suspended, gated, or waiting for another scheduler."""
-    found = {_name(job): "the Job is suspended" for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
+    found = {_workload_key(job): "the Job is suspended" for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
     for pod in cluster.objects("pods"):
         if is_active(pod) and not node_of(pod) and not stays_with_node(pod):
             if "schedulingGates" in pod["spec"]:
@@ -81,73 +85,75 @@ def waiting_demand(cluster: Cluster) -> dict[str, str]:
     return found
 
 
-def _name(obj: Object) -> str:
+def _workload_key(obj: Object) -> str:
     return f"{namespace_of(obj) or 'default'}/{obj['kind']}/{name_of(obj) or obj['metadata'].get('generateName', '')}"
 
 
-def _count(obj: Object) -> int:
+def _replica_count(obj: Object) -> int:
     count = value_at(obj, "spec.replicas")
     return count if type(count) is int else 1
 
 
-def _minimums(objects: list[Object]) -> dict[str, int]:
+def _minimum_replicas(objects: list[Object]) -> dict[str, int]:
     """Return the minimum replicas by workload, from HorizontalPodAutoscalers and KEDA ScaledObjects."""
     found = {}
     for obj in (each for each in objects if each["kind"] in ("HorizontalPodAutoscaler", "ScaledObject")):
-        least, target = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount"), value_at(obj, "spec.scaleTargetRef")
-        if type(least) is int and isinstance(target, dict):
-            found[f"{namespace_of(obj) or 'default'}/{target.get('kind', 'Deployment')}/{target.get('name')}"] = least
+        minimum, target = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount"), value_at(obj, "spec.scaleTargetRef")
+        if type(minimum) is int and isinstance(target, dict):
+            found[f"{namespace_of(obj) or 'default'}/{target.get('kind', 'Deployment')}/{target.get('name')}"] = minimum
     return found
 
 
-def _at_minimum(cluster: Cluster, obj: Object, resource: str, least: int, is_applied: bool, demand: Demand) -> Object:
-    if obj["kind"] not in SCALED or not isinstance(obj.get("spec"), dict) or not 0 < _count(obj) < least:
+def _scaled_to_minimum(cluster: Cluster, obj: Object, resource: str, minimum: int, is_applied: bool, demand: Demand) -> Object:
+    if obj["kind"] not in SCALABLE_KINDS or not isinstance(obj.get("spec"), dict) or not 0 < _replica_count(obj) < minimum:
         return obj
     live = cluster.apiserver.peek(resource, namespace_of(obj) or "default", name_of(obj)) if is_applied else None
-    demand.rewritten.append(f"{_name(obj)} is counted with the minimum of its autoscaler, {least:,} replicas")
-    return with_field(obj, ("spec", "replicas"), max(least, _count(live) if live else 0))
+    demand.rewritten.append(f"{_workload_key(obj)} is counted with the minimum of its autoscaler, {minimum:,} replicas")
+    return with_field(obj, ("spec", "replicas"), max(minimum, _replica_count(live) if live else 0))
 
 
-def _runnable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand: Demand) -> Object:
+def _made_schedulable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand: Demand) -> Object:
     """Remove ``suspend``, scheduling gates and an unknown ``schedulerName``. A malformed workload is left for ``apply`` to reject."""
-    template, steps = value_at(obj, path) if path else obj, []
+    template, changes = value_at(obj, path) if path else obj, []
     if not isinstance(template, dict) or not isinstance(spec := template.get("spec"), dict):
         return obj
     if obj["kind"] == "Job" and obj["spec"].get("suspend") is True:
-        obj, steps = with_field(obj, ("spec", "suspend"), False), ["it were not suspended"]
+        obj, changes = with_field(obj, ("spec", "suspend"), False), ["it were not suspended"]
     if spec.get("schedulingGates"):
-        spec, steps = _without(spec, "schedulingGates"), [*steps, "it had no scheduling gates"]
+        spec, changes = _without(spec, "schedulingGates"), [*changes, "it had no scheduling gates"]
     if isinstance(spec.get("schedulerName"), str) and spec["schedulerName"] and not has_scheduler(cluster, template):
-        spec, steps = _without(spec, "schedulerName"), [*steps, f"it used the default scheduler in place of {spec['schedulerName']}"]
-    if steps:
-        demand.rewritten.append(f"{_name(obj)} is counted as if {' and '.join(steps)}")
+        spec, changes = _without(spec, "schedulerName"), [*changes, f"it used the default scheduler in place of {spec['schedulerName']}"]
+    if changes:
+        demand.rewritten.append(f"{_workload_key(obj)} is counted as if {' and '.join(changes)}")
     template = {**template, "spec": spec}
     if is_applied and obj["kind"] in ("Job", "Pod"):
-        template = _endless(template)
+        template = _never_finishing(template)
     return with_field(obj, tuple(path.split(".")), template) if path else template
 
 
-def _stand_in(cluster: Cluster, item: Item, replicas: int, is_applied: bool, demand: Demand) -> Iterator[Item]:
+def _substitute_replica_set(cluster: Cluster, item: Item, replicas: int, is_applied: bool, demand: Demand) -> Iterator[Item]:
     """Yield a ReplicaSet in place of a custom workload with a Deployment-like spec. Record any other as uncounted."""
-    obj, name = item.object, _name(item.object)
+    obj, name = item.object, _workload_key(item.object)
     if obj["kind"] == "ScaledObject":
         return
     if not isinstance(value_at(obj, "spec.template.spec.containers"), list) or not isinstance(obj["spec"].get("replicas", 1), int):
         demand.uncounted[name] = "its controller is not simulated; give the workloads that it makes"
         return
     if is_applied:
-        replicas = max(replicas - sum(_belongs(cluster, pod, name) for pod in cluster.objects("pods") if is_active(pod)), 0)
-    own, template = f"{obj['kind'].lower()}-{name_of(obj)}"[:63].rstrip("-."), obj["spec"]["template"]
-    labels = {**(value_at(template, "metadata.labels") or {}), "kubesim.dev/stand-in": own}
+        replicas = max(replicas - sum(_belongs_to(cluster, pod, name) for pod in cluster.objects("pods") if is_active(pod)), 0)
+    object_name, template = f"{obj['kind'].lower()}-{name_of(obj)}"[:63].rstrip("-."), obj["spec"]["template"]
+    labels = {**(value_at(template, "metadata.labels") or {}), "kubesim.dev/stand-in": object_name}
     template = {"metadata": {"labels": labels}, "spec": {**template["spec"], "restartPolicy": "Always"}}
     spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
-    metadata = {"name": own, "namespace": namespace_of(obj) or "default"}
-    demand.rewritten.append(f"{name} has no simulated controller; {replicas:,} Pods of its template are counted as the ReplicaSet {own}")
-    made = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}
-    yield item.with_object(_runnable(cluster, made, "spec.template", is_applied, demand))
+    metadata = {"name": object_name, "namespace": namespace_of(obj) or "default"}
+    demand.rewritten.append(
+        f"{name} has no simulated controller; {replicas:,} Pods of its template are counted as the ReplicaSet {object_name}"
+    )
+    replica_set = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}
+    yield item.with_object(_made_schedulable(cluster, replica_set, "spec.template", is_applied, demand))
 
 
-def _belongs(cluster: Cluster, pod: Object, workload: str) -> bool:
+def _belongs_to(cluster: Cluster, pod: Object, workload: str) -> bool:
     return workload.startswith(f"{namespace_of(pod)}/") and workload_of(cluster, pod) == workload
 
 
@@ -161,6 +167,6 @@ def _without(values: Object, name: str) -> Object:
     return {key: value for key, value in values.items() if key != name}
 
 
-def _endless(pod: Object) -> Object:
+def _never_finishing(pod: Object) -> Object:
     pod = {**pod, "metadata": pod.get("metadata") or {}}
     return with_annotations(pod, ENDLESS) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod

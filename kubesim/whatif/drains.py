@@ -1,4 +1,4 @@
-"""What happens if nodes are drained, at once or as a rolling upgrade."""
+"""``whatif.drain``: simulate draining nodes, all at once or as a rolling upgrade, and report what blocks the drain or is disrupted."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -17,14 +17,14 @@ from kubesim.report.units import counted
 from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
-from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
-from kubesim.whatif.impact import Impact, Observer, downtime
-from kubesim.whatif.isolation import Progress, on_copy, settle
+from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing_pod_keys
+from kubesim.whatif.impact import Impact, ImpactTracker, downtime
+from kubesim.whatif.isolation import Progress, on_copy, run_until_idle
 from kubesim.whatif.new_nodes import join, replacement_templates
 from kubesim.whatif.pods import pods_on
-from kubesim.whatif.self_check import unexplained
+from kubesim.whatif.self_check import placement_warnings
 
-PATIENCE_NS = 2 * HOUR  # without any progress, in a cluster that is never idle
+PATIENCE_NS = 2 * HOUR  # how long to wait without progress in a cluster that never becomes idle
 
 
 @dataclass(kw_only=True)
@@ -51,28 +51,31 @@ class Drain(Impact, Answer):
 
     @property
     def harmful(self) -> bool:
-        """Whether an eviction is refused, a replacement does not come, or a Service is lost for good; if strict, any loss or delay."""
+        """Whether an eviction is refused, a replacement Pod is pending or rejected, or a Service never recovers.
+
+        With ``strict``, any lost Pod, interruption or delay is harmful too.
+        """
         is_lossy = self.lost or self.degraded or self.services or self.terminating or self.slow
         return bool(self.blocked or self.pending or self.refused or None in self.services.values() or (self.strict and is_lossy))
 
     def __str__(self) -> str:
         what = f"{'Replacing' if self.steps else 'Draining'} {counted(len(self.nodes), 'node')}"
         end = f"is blocked by {', '.join(self.blocked_by or self.blocked)}" if self.blocked else "is not blocked"
-        ended = list(self.services.values()).count(None)
+        unrecovered_count = list(self.services.values()).count(None)
         effects = [
             (sum(self.pending.values()), "Pod", "left pending"),
             (len(self.lost), "Pod", "lost for good"),
             (len(self.terminating), "Pod", "stuck terminating"),
             (len(self.degraded.keys() - self.pending.keys()), "workload", "not recovered"),
-            (ended, "Service", "lost for good"),
-            (len(self.services) - ended, "Service", "interrupted"),
+            (unrecovered_count, "Service", "lost for good"),
+            (len(self.services) - unrecovered_count, "Service", "interrupted"),
             (len(self.slow), "node", "slower than the timeout"),
         ]
         parts = [f"{counted(len(self.moved), 'Pod')} moved", *(f"{counted(count, noun)} {how}" for count, noun, how in effects if count)]
         return f"{what} {end}: {', '.join(parts)}.{self.scaling_sentence()}"
 
     def sections(self) -> Sequence[Section]:
-        """What blocks, what breaks, and what moves."""
+        """Return the tables of refused evictions, disruptions and moved Pods."""
         steps = [(", ".join(s["nodes"]), s["evicted"], s["seconds"], "replaced" if s["completed"] else "blocked") for s in self.steps]
         return [
             Section("Refused evictions", ("Pod", "PodDisruptionBudget"), [(pod, ", ".join(by)) for pod, by in self.blocked.items()]),
@@ -91,7 +94,7 @@ class Drains(Answer):
 
     Attributes:
         harmful_nodes: The nodes whose drain is harmful.
-        scenarios: The ``Drain`` of each node, those first.
+        scenarios: The ``Drain`` of each node, the harmful ones first.
     """
 
     harmful_nodes: list[str]
@@ -109,18 +112,18 @@ class Drains(Answer):
 
     def sections(self) -> Sequence[Section]:
         """The tables of what makes each node's drain harmful."""
-        rows = [(each.nodes[0], *row) for each in self.scenarios for row in _obstacles(each)]
+        rows = [(each.nodes[0], *row) for each in self.scenarios for row in _problem_rows(each)]
         return [Section("What blocks or breaks", ("Node", "What", "Why"), rows)]
 
 
-def _obstacles(one: Drain) -> list[tuple[str, str]]:
+def _problem_rows(result: Drain) -> list[tuple[str, str]]:
     return [
-        *((pod, f"eviction refused by {', '.join(budgets)}") for pod, budgets in one.blocked.items()),
-        *one.reasons.items(),
-        *((name, f"Service without a ready endpoint: {downtime(seconds)}") for name, seconds in one.services.items()),
-        *((pod, "lost for good: it has no controller") for pod in one.lost),
-        *((pod, "stuck terminating") for pod in one.terminating),
-        *(("the drain", f"takes {downtime(seconds)}") for seconds in one.slow.values()),
+        *((pod, f"eviction refused by {', '.join(budgets)}") for pod, budgets in result.blocked.items()),
+        *result.reasons.items(),
+        *((name, f"Service without a ready endpoint: {downtime(seconds)}") for name, seconds in result.services.items()),
+        *((pod, "lost for good: it has no controller") for pod in result.lost),
+        *((pod, "stuck terminating") for pod in result.terminating),
+        *(("the drain", f"takes {downtime(seconds)}") for seconds in result.slow.values()),
     ]
 
 
@@ -166,14 +169,16 @@ def drain(
     chosen = nodes if nodes or selector or not each else list(map(name_of, cluster.objects("nodes")))
     names, timeout_ns = select_nodes(cluster.apiserver, chosen, selector), duration_ns("timeout", timeout)
 
-    def experiment(show: Progress) -> Drain | Drains:
-        pods, others = pods_on(cluster, names), competing(cluster)
-        doubts = unexplained(cluster, pods)
-        run = partial(_drain, cluster, Observer(cluster), rolling, timeout_ns, strict)
-        answer: Drain | Drains = _each(cluster, run, names, show) if each else run(names, show)
-        is_short = any(one.pending for one in (answer.scenarios if isinstance(answer, Drains) else [answer]))
-        answer.warnings += [*(autoscaler_caveat(cluster) if is_short else ()), *doubts]
-        add_warnings(answer, cluster, pods, ("PodDisruptionBudget", "PersistentVolume"), [*names, *(others if is_short else ())])
+    def experiment(show_progress: Progress) -> Drain | Drains:
+        pods, competing_pods = pods_on(cluster, names), competing_pod_keys(cluster)
+        model_warnings = placement_warnings(cluster, pods)
+        run = partial(_drain, cluster, ImpactTracker(cluster), rolling, timeout_ns, strict)
+        answer: Drain | Drains = _drain_each(cluster, run, names, show_progress) if each else run(names, show_progress)
+        has_pending_pods = any(one.pending for one in (answer.scenarios if isinstance(answer, Drains) else [answer]))
+        answer.warnings += [*(autoscaler_caveat(cluster) if has_pending_pods else ()), *model_warnings]
+        add_warnings(
+            answer, cluster, pods, ("PodDisruptionBudget", "PersistentVolume"), [*names, *(competing_pods if has_pending_pods else ())]
+        )
         return answer
 
     return on_copy(cluster, experiment, progress, autoscales=True)
@@ -185,49 +190,52 @@ def drain_patiently(cluster: Cluster, names: Sequence[str]) -> Drained:
     return empty_nodes(cluster, names, PATIENCE_NS, is_patient=True)
 
 
-def _each(cluster: Cluster, run: partial[Drain], names: list[str], show: Progress) -> Drains:
-    def one(name: str, copy: Cluster) -> Drain:
+def _drain_each(cluster: Cluster, run: partial[Drain], names: list[str], show_progress: Progress) -> Drains:
+    def drain_alone(name: str, copy: Cluster) -> Drain:
         return run([name], lambda text: None)
 
     scenarios = []
     for number, name in enumerate(names, 1):
-        show(f"drain {number:,} of {len(names):,}: {name}")
-        scenarios.append(cluster.branch(partial(one, name)))
-    scenarios.sort(key=lambda one: not one.harmful)
-    return Drains(harmful_nodes=[one.nodes[0] for one in scenarios if one.harmful], scenarios=scenarios)
+        show_progress(f"drain {number:,} of {len(names):,}: {name}")
+        scenarios.append(cluster.branch(partial(drain_alone, name)))
+    scenarios.sort(key=lambda scenario: not scenario.harmful)
+    return Drains(harmful_nodes=[scenario.nodes[0] for scenario in scenarios if scenario.harmful], scenarios=scenarios)
 
 
 def _drain(
-    cluster: Cluster, observer: Observer, rolling: int | None, timeout_ns: int, strict: bool, names: list[str], show: Progress
+    cluster: Cluster, observer: ImpactTracker, rolling: int | None, timeout_ns: int, strict: bool, names: list[str], show_progress: Progress
 ) -> Drain:
-    show(f"draining {counted(len(names), 'node')}")
+    show_progress(f"draining {counted(len(names), 'node')}")
     templates = replacement_templates(cluster, names) if rolling else {}
     labels = ((labels_of(cluster.get("Node", name)), labels_of(template.named(name))) for name, template in templates.items())
-    dropped = sorted({key for old, new in labels for key in old if key not in new})
-    last, steps = _roll(cluster, templates, rolling, show) if rolling else (drain_patiently(cluster, names), [])
-    settle(cluster, PATIENCE_NS)
-    unfinished = {*last.blocked, *last.terminating}
-    left = {key_of(pod): pod for pod in cluster.objects("pods") if key_of(pod) in unfinished}
-    stuck = [key for key in last.terminating if key in left and "deletionTimestamp" in left[key]["metadata"]]
-    occupied = {left[key]["spec"].get("nodeName") for key in (*last.blocked, *stuck) if key in left}
-    slow = {name: seconds for name, seconds in last.seconds.items() if seconds * SECOND > timeout_ns and name not in occupied}
+    dropped_labels = sorted({key for old, new in labels for key in old if key not in new})
+    drained, steps = _rolling_upgrade(cluster, templates, rolling, show_progress) if rolling else (drain_patiently(cluster, names), [])
+    run_until_idle(cluster, PATIENCE_NS)
+    unfinished = {*drained.blocked, *drained.terminating}
+    remaining_pods = {key_of(pod): pod for pod in cluster.objects("pods") if key_of(pod) in unfinished}
+    stuck = [key for key in drained.terminating if key in remaining_pods and "deletionTimestamp" in remaining_pods[key]["metadata"]]
+    occupied = {remaining_pods[key]["spec"].get("nodeName") for key in (*drained.blocked, *stuck) if key in remaining_pods}
+    slow = {name: seconds for name, seconds in drained.seconds.items() if seconds * SECOND > timeout_ns and name not in occupied}
     answer = Drain(
-        nodes=names, blocked_by=last.blocked_by, blocked=last.blocked, terminating=stuck, slow=slow, steps=steps, strict=strict,
+        nodes=names, blocked_by=drained.blocked_by, blocked=drained.blocked, terminating=stuck, slow=slow, steps=steps, strict=strict,
         **vars(observer.impact()),
     )  # fmt: skip
-    found = {
+    subjects_by_warning = {
         f"the drain is not blocked, but takes longer than the timeout of {format_duration(timeout_ns)}": list(slow),
-        "replacement nodes lack the labels that only some nodes of their pool have": dropped if answer.pending else [],
+        "replacement nodes lack the labels that only some nodes of their pool have": dropped_labels if answer.pending else [],
         f"the cluster was still busy {format_duration(PATIENCE_NS)} after the drain": [] if cluster.converged else list(answer.degraded),
     }
-    answer.warnings = [f"{text}: {some(subjects)}" for text, subjects in found.items() if subjects]
+    answer.warnings = [f"{text}: {some(subjects)}" for text, subjects in subjects_by_warning.items() if subjects]
     return answer
 
 
-def _roll(cluster: Cluster, templates: dict[str, NodeTemplate], size: int, show: Progress) -> tuple[Drained, list[Object]]:
+def _rolling_upgrade(
+    cluster: Cluster, templates: dict[str, NodeTemplate], size: int, show_progress: Progress
+) -> tuple[Drained, list[Object]]:
+    """Replace the nodes in batches of ``size``, until one is blocked. Return the last drain with all timings, and a row per batch."""
     names, steps, total = list(templates), [], Drained()
     for start in range(0, len(names), size):
-        show(f"replacing node {start + 1} of {len(names)}")
+        show_progress(f"replacing node {start + 1} of {len(names)}")
         batch = names[start : start + size]
         replacements = join(cluster, [(templates[name], "replacement-", 1) for name in batch])
         drained = drain_patiently(cluster, batch)

@@ -1,4 +1,7 @@
-"""Count how many more Pods or sets of workloads fit, by creating copies until the scheduler or admission rejects one."""
+"""``whatif.capacity``: count how many more Pods or sets of workloads fit.
+
+It creates Pods one by one on a copy of the cluster, until the scheduler or a ResourceQuota rejects one.
+"""
 
 import re
 from collections import Counter
@@ -17,11 +20,11 @@ from kubesim.report import Section
 from kubesim.report.units import counted
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
-from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
+from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing_pod_keys
 from kubesim.whatif.demand import as_simulated
-from kubesim.whatif.isolation import LEAD_IN, Progress, on_copy, settle
+from kubesim.whatif.isolation import LEAD_IN, Progress, on_copy, run_until_idle
 from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
-from kubesim.whatif.shapes import Shape, prepare_shapes, read_manifest
+from kubesim.whatif.shapes import WorkloadTemplate, prepare_templates, read_manifest
 
 PODS_MAX = 100_000
 PATIENCE_NS = 10 * MINUTE  # for volumes, and for preempted Pods to end
@@ -34,13 +37,13 @@ class Capacity(Answer):
 
     Attributes:
         fits: How many more fit, in ``unit``.
-        unit: "Pod" for one Pod or workload, whose replicas are counted; "set" for a mix, whose complete copies are.
+        unit: "Pod" if one Pod or workload was given. "set" if several were given; then complete copies of all of them are counted.
         required: How many must fit for the result not to be harmful.
         message: What the scheduler, or admission, says about the first Pod that does not fit; empty if the limit was reached.
         runs_out: The reasons in that message, each with its number of nodes.
         stopped_at: The workload of that Pod.
-        nodes: The Pods that fit, by node.
-        workloads: The same by workload.
+        nodes: The number of new Pods on each node.
+        workloads: The number of new Pods of each workload.
         preempted: Existing Pods that were preempted to make room.
         fits_without_preemption: How many fitted before the first preemption.
     """
@@ -68,7 +71,7 @@ class Capacity(Answer):
         return text + (f"; {self.required:,} required." if self.harmful else ".")
 
     def sections(self) -> Sequence[Section]:
-        """What runs out, and where the Pods go."""
+        """Return the tables of why the next Pod does not fit, and of where the new Pods were placed."""
         reasons: list[tuple[str, object]] = list(self.runs_out.items()) or ([(self.message, "all")] if self.message else [])
         return [
             Section(f"Why the next Pod of {self.stopped_at} does not fit", ("Reason", "Nodes"), reasons),
@@ -97,20 +100,22 @@ def capacity(
         raise ValueError(f"limit is {limit}; expected 1 or more")
     manifest = read_manifest(*sources)
 
-    def experiment(show: Progress) -> Capacity:
+    def experiment(show_progress: Progress) -> Capacity:
         demand = as_simulated(cluster, manifest)
-        shapes = prepare_shapes(cluster, demand.manifest)
-        settle(cluster, LEAD_IN)
-        unit, required = ("set", 1) if len(shapes) > 1 else ("Pod", shapes[0].replicas)
+        templates = prepare_templates(cluster, demand.manifest)
+        run_until_idle(cluster, LEAD_IN)
+        unit, required = ("set", 1) if len(templates) > 1 else ("Pod", templates[0].replicas)
         answer = Capacity(unit=unit, required=required if at_least is None else at_least)
-        others, filler = competing(cluster), _Filler(cluster, answer, show)
-        filler.fill(shapes, limit)
+        involved_keys, filler = competing_pod_keys(cluster), _Filler(cluster, answer, show_progress)
+        filler.fill(templates, limit)
         answer.warnings = [*demand.warnings, *(autoscaler_caveat(cluster) if answer.harmful else ())]
-        asked = {shape.workload for shape in shapes}
-        dumped = {name: pod for pod in filler.existing if (name := workload_of(cluster, pod)) in asked}
-        others += [namespace_of(shape.pod) for shape in shapes if shape.workload not in dumped]
-        others += map(name_of, cluster.objects("nodes"))
-        add_warnings(answer, cluster, [*dumped.values(), *filler.last.values()], ("ResourceQuota", "LimitRange"), others)
+        requested_workloads = {template.workload for template in templates}
+        existing_samples = {name: pod for pod in filler.existing if (name := workload_of(cluster, pod)) in requested_workloads}
+        involved_keys += [namespace_of(template.pod) for template in templates if template.workload not in existing_samples]
+        involved_keys += map(name_of, cluster.objects("nodes"))
+        add_warnings(
+            answer, cluster, [*existing_samples.values(), *filler.last_copies.values()], ("ResourceQuota", "LimitRange"), involved_keys
+        )
         return answer
 
     return on_copy(cluster, experiment, progress)
@@ -119,69 +124,70 @@ def capacity(
 class _Filler:
     """Creates copies of Pods until one does not fit, and records the counts in the answer."""
 
-    def __init__(self, cluster: Cluster, answer: Capacity, show: Progress) -> None:
+    def __init__(self, cluster: Cluster, answer: Capacity, show_progress: Progress) -> None:
         self._cluster = cluster
         self._answer = answer
-        self._show = show
+        self._show_progress = show_progress
         self._numbers = count(1)
         self.existing = [pod for pod in cluster.objects("pods") if is_active(pod) and node_of(pod)]
-        self._placed: list[tuple[Shape, Object]] = []
+        self._placed: list[tuple[WorkloadTemplate, Object]] = []
         self._has_preempted = False
-        self.last: dict[str, Object] = {}  # the last copy of each workload
+        self.last_copies: dict[str, Object] = {}  # the last copy of each workload
 
-    def fill(self, shapes: Sequence[Shape], limit: int) -> None:
+    def fill(self, templates: Sequence[WorkloadTemplate], limit: int) -> None:
         answer = self._answer
         while len(self._placed) < limit:
-            placed = list(self._place_set(shapes, limit))
-            if len(placed) < (sum(shape.replicas for shape in shapes) if len(shapes) > 1 else 1):
+            placed = list(self._place_set(templates, limit))
+            if len(placed) < (sum(template.replicas for template in templates) if len(templates) > 1 else 1):
                 break
             self._placed += placed
             answer.fits += 1
             answer.fits_without_preemption += not self._has_preempted
         answer.nodes = dict(Counter(sorted(node_of(pod) for _, pod in self._placed)).most_common())
-        answer.workloads = dict(Counter(shape.workload for shape, _ in self._placed))
+        answer.workloads = dict(Counter(template.workload for template, _ in self._placed))
         answer.preempted = [key_of(pod) for pod in self.existing if self._has_preempted and self._is_gone(pod)]
+        # Parse the scheduler's message: "0/5 nodes are available: 2 Insufficient cpu, 3 Insufficient memory. ..."
         reasons = re.split(r"\.(?: |$)", answer.message.partition("nodes are available: ")[2])[0]
         counts = {reason: int(nodes) for nodes, reason in re.findall(r"(?:^|, )(\d+) (.*?)(?=, \d+ |$)", reasons)}
         answer.runs_out = dict(Counter(counts).most_common())
 
-    def _place_set(self, shapes: Sequence[Shape], limit: int) -> Iterator[tuple[Shape, Object]]:
-        """Place the Pods of one unit, and stop at the first that does not fit."""
-        own: list[tuple[Shape, Object]] = []
-        for shape in (each for each in shapes for _ in range(min(each.replicas, limit) if len(shapes) > 1 else 1)):
+    def _place_set(self, templates: Sequence[WorkloadTemplate], limit: int) -> Iterator[tuple[WorkloadTemplate, Object]]:
+        """Create and yield one Pod, or all Pods of one set. Stop at the first Pod that does not fit."""
+        placed_in_set: list[tuple[WorkloadTemplate, Object]] = []
+        for template in (each for each in templates for _ in range(min(each.replicas, limit) if len(templates) > 1 else 1)):
             try:
-                pod, preempts = self._outcome(self._create(shape))
+                pod, preempts = self._await_scheduling(self._create(template))
                 message = "" if node_of(pod) else why_pending(pod)
             except ApiError as error:
                 if error.code != 403 or "exceeded quota" not in error.message:
-                    raise ValueError(f"{shape.workload}: {error.message}") from None
+                    raise ValueError(f"{template.workload}: {error.message}") from None
                 message, preempts = error.message, False
-            if preempts and len(shapes) > 1 and any(self._is_gone(other) for _, other in (*self._placed, *own)):
+            if preempts and len(templates) > 1 and any(self._is_gone(other) for _, other in (*self._placed, *placed_in_set)):
                 message = "the Pod fits only by preempting another Pod of the mix"
             if message:
-                self._answer.message, self._answer.stopped_at = message, shape.workload
+                self._answer.message, self._answer.stopped_at = message, template.workload
                 return
             self._has_preempted |= preempts
-            own.append((shape, pod))
-            yield shape, pod
+            placed_in_set.append((template, pod))
+            yield template, pod
 
-    def _create(self, shape: Shape) -> Object:
+    def _create(self, template: WorkloadTemplate) -> Object:
         number, call = next(self._numbers), self._cluster.apiserver.call
         if number % PROGRESS_PODS == 0:
-            self._show(f"{number:,} Pods fit so far")
-        name, namespace = f"{name_of(shape.pod)[:40].rstrip('.-')}-capacity-{number}", namespace_of(shape.pod)
-        pod = with_metadata(shape.pod, name=name)
-        for claim in shape.claims:
+            self._show_progress(f"{number:,} Pods fit so far")
+        name, namespace = f"{name_of(template.pod)[:40].rstrip('.-')}-capacity-{number}", namespace_of(template.pod)
+        pod = with_metadata(template.pod, name=name)
+        for claim in template.claims:
             call(create(CLAIMS, namespace, {"metadata": {"name": f"{name_of(claim)}-{name}"}, "spec": claim["spec"]}))
             volumes = [each for each in pod["spec"].get("volumes", ()) if each["name"] != name_of(claim)]
             volumes.append({"name": name_of(claim), "persistentVolumeClaim": {"claimName": f"{name_of(claim)}-{name}"}})
             pod["spec"] = {**pod["spec"], "volumes": volumes}
         created: Object = call(create("pods", namespace, pod))
-        self.last[shape.workload] = created
+        self.last_copies[template.workload] = created
         return created
 
-    def _outcome(self, pod: Object) -> tuple[Object, bool]:
-        """Run until a Pod is bound or refused for good; return it, and whether it preempted others."""
+    def _await_scheduling(self, pod: Object) -> tuple[Object, bool]:
+        """Run until a Pod is bound or finally unschedulable. Return its latest state, and whether it preempted other Pods."""
         kernel, peek = self._cluster.kernel, self._cluster.apiserver.peek
         deadline_ns, preempts = kernel.now_ns + PATIENCE_NS, False
         has_claims = bool(claims_of_pod(pod) or pod["spec"].get("resourceClaims"))

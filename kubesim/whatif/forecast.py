@@ -1,4 +1,7 @@
-"""Predict placements with the scheduling engine alone. This is much cheaper than a simulation, and can be undone."""
+"""Predict where Pods would be placed with the scheduling engine alone, without controllers or kubelets.
+
+``whatif.plan`` uses this to search, because it is much cheaper than simulating the cluster and its changes can be undone.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -23,7 +26,7 @@ class Forecast:
             engine.nominator.remove(uid)
         for waiting in engine.waiting:
             engine.remove_pod(waiting.info.obj)
-        engine.trial().__enter__()  # never ends: within a trial, a Pod that moves again gives back the claims that it had reserved
+        engine.trial().__enter__()  # never exited: only inside a trial does a Pod that moves again release its reserved claims
 
     def trial(self) -> Trial:
         """Return a context manager that undoes everything at its end."""
@@ -77,14 +80,14 @@ class Forecast:
     def remove_pod(self, pod: Object) -> None:
         """Take a Pod off its node. The claims that were generated for it become unbound."""
         self._engine.remove_pod(pod)
-        for resource, claim in self._own_claims(pod):
+        for resource, claim in self._generated_claims(pod):
             self._engine.set_object(resource, _unbound(claim))
 
     def place(self, pods: Iterable[Object], stops: bool = False) -> Stuck:
-        """Schedule Pods in order; return those that fit nowhere, or with ``stops`` the first."""
+        """Schedule Pods in order, and return those that fit nowhere. With ``stops``, return as soon as one does not fit."""
         stuck = []
         for pod in pods:
-            outcome = self._engine.schedule(_pending(pod))
+            outcome = self._engine.schedule(_as_pending(pod))
             if outcome.node_name:
                 continue
             message = without_preemption(outcome.message)
@@ -109,9 +112,9 @@ class Forecast:
         """Return a later Pod of the same StatefulSet, with the given name and its own claims."""
         volumes = []
         for volume in pod["spec"].get("volumes", ()):
-            own = volume.get("persistentVolumeClaim", {}).get("claimName", "")
-            claim = self._engine.objects.get(CLAIMS, f"{namespace_of(pod)}/{own}")
-            if claim is not None and own == f"{volume['name']}-{name_of(pod)}":
+            claim_name = volume.get("persistentVolumeClaim", {}).get("claimName", "")
+            claim = self._engine.objects.get(CLAIMS, f"{namespace_of(pod)}/{claim_name}")
+            if claim is not None and claim_name == f"{volume['name']}-{name_of(pod)}":
                 volume = {"name": volume["name"], "persistentVolumeClaim": {"claimName": f"{volume['name']}-{name}"}}
                 if self._engine.objects.get(CLAIMS, f"{namespace_of(pod)}/{volume['name']}-{name}") is None:
                     self._engine.set_object(CLAIMS, _renamed(_unbound(claim), f"{volume['name']}-{name}"))
@@ -119,7 +122,7 @@ class Forecast:
         spec = {key: value for key, value in pod["spec"].items() if key != "resourceClaims"}
         return {**_renamed(pod, name), "spec": {**spec, "volumes": volumes}, "status": {}}
 
-    def _own_claims(self, pod: Object) -> Iterator[tuple[str, Object]]:
+    def _generated_claims(self, pod: Object) -> Iterator[tuple[str, Object]]:
         names = [(CLAIMS, f"{name_of(pod)}-{each['name']}") for each in pod["spec"].get("volumes", ()) if "ephemeral" in each]
         names += [(DEVICE_CLAIMS, each.get("resourceClaimName")) for each in pod["status"].get("resourceClaimStatuses", ())]
         for resource, name in names:
@@ -127,7 +130,7 @@ class Forecast:
                 yield resource, claim
 
 
-def _pending(pod: Object) -> Object:
+def _as_pending(pod: Object) -> Object:
     spec = {key: value for key, value in pod["spec"].items() if key not in ("nodeName", "schedulingGroup")}
     return {**pod, "spec": spec, "status": {"resourceClaimStatuses": pod["status"].get("resourceClaimStatuses", ())}}
 

@@ -1,4 +1,8 @@
-"""Find the nodes to add. A ``Forecast`` proposes them; a simulation verifies the choice by adding them and applying the manifests."""
+"""Find the nodes that ``whatif.plan`` should add.
+
+A ``Forecast`` (the scheduling engine alone) proposes them, and a simulation verifies the proposal by adding them and applying the
+manifests. An offer is a pool (a type of machine) in one zone. A choice, or ``counts``, is the number of new nodes of each offer.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -11,55 +15,58 @@ from kubesim.cluster.draining import stays_with_node
 from kubesim.types import Object
 from kubesim.whatif.demand import scale_to_minimums
 from kubesim.whatif.forecast import Forecast
-from kubesim.whatif.isolation import Trials, settle
+from kubesim.whatif.isolation import SimulationRunner, run_until_idle
 from kubesim.whatif.needs import Supply, needs_of
 from kubesim.whatif.new_nodes import join
-from kubesim.whatif.offers import Greedy, Outcome, offers_of, outcome_of
+from kubesim.whatif.offers import GreedyNodeChooser, Outcome, offers_of, outcome_of
 from kubesim.whatif.pods import free_resources, has_scheduler, is_active, is_replaceable, node_of, why_pending, workload_of
 from kubesim.whatif.search import Counts, Need, Search, forecast_budget
-from kubesim.whatif.spare import Spare
+from kubesim.whatif.spare import SpareCapacity
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool
 
-ROLLOUT = "6h"
+ROLLOUT_TIMEOUT = "6h"
 
 
-class Growth:
-    """The search for nodes to add. ``outcome(counts)`` simulates a choice."""
+class NodeAdditionSearch:
+    """The search for nodes to add. ``outcome(counts)`` simulates a choice on a copy of the cluster, and caches the result."""
 
-    def __init__(self, cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], spare: Spare, trials: Trials) -> None:
-        self._cluster, self._manifest, self._spare, self._trials = cluster, manifest, spare, trials
+    def __init__(self, cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], spare: SpareCapacity, runner: SimulationRunner) -> None:
+        self._cluster, self._manifest, self._spare, self._runner = cluster, manifest, spare, runner
         self._sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.has(node))
-        self._settled = {uid_of(pod): pod for pod in cluster.objects("pods") if node_of(pod)}
-        self._waiting = {uid_of(pod) for pod in cluster.objects("pods") if not node_of(pod)}
+        self._initially_bound = {uid_of(pod): pod for pod in cluster.objects("pods") if node_of(pod)}
+        self._initially_pending = {uid_of(pod) for pod in cluster.objects("pods") if not node_of(pod)}
         self.offers = offers_of(cluster, pools)
-        self.nothing = (0,) * len(self.offers)
-        self.outcome = cache(lambda counts: trials.run(f"adding {sum(counts):,} nodes", lambda: self._simulate(counts)))
+        self.no_nodes = (0,) * len(self.offers)
+        self.outcome = cache(lambda counts: runner.run(f"adding {sum(counts):,} nodes", lambda: self._simulate(counts)))
 
     @cached_property
     def supplies(self) -> list[Supply]:
         """One new node of each offer, with its DaemonSet Pods and the resources that remain free."""
-        return self._trials.run("measuring DaemonSets", self._measure)
+        return self._runner.run("measuring DaemonSets", self._measure_supplies)
 
     def search(self, budget: Callable[[int], int]) -> Search:
         """Add nodes until no more Pods get placed, then look for a cheaper choice.
 
         ``budget(pod_count)`` returns the number of simulations that the search may run.
         """
-        counts, first = self.nothing, self.outcome(self.nothing)
-        if first.pending or any(first.shortage):
-            greedy = Greedy(self.offers, self.supplies, self._sizes, self.outcome)
-            counts, predicted = self._trials.run("searching for nodes to add", self._predict)
-            found = self.outcome(counts)
-            if found.reasons or not found.shortage.is_within(predicted.shortage):
-                is_foreseen = found.pending.keys() <= predicted.pending.keys() and found.is_as_good_as(predicted)
-                counts = counts if is_foreseen and not budget(found.placed.total()) else greedy.grow(counts)
-            counts = self.nothing if first.is_as_good_as(self.outcome(counts)) else counts
+        counts, baseline = self.no_nodes, self.outcome(self.no_nodes)
+        if baseline.pending or any(baseline.shortage):
+            greedy = GreedyNodeChooser(self.offers, self.supplies, self._sizes, self.outcome)
+            counts, predicted = self._runner.run("searching for nodes to add", self._predict)
+            simulated = self.outcome(counts)
+            if simulated.reasons or not simulated.shortage.is_within(predicted.shortage):
+                matches_prediction = simulated.pending.keys() <= predicted.pending.keys() and simulated.is_as_good_as(predicted)
+                if not matches_prediction or budget(simulated.placed.total()):
+                    counts = greedy.grow(counts)  # continue with simulations in place of predictions
+            if baseline.is_as_good_as(self.outcome(counts)):
+                counts = self.no_nodes  # the new nodes do not help
         goal = self.outcome(counts)
-        needs = self._trials.run("computing the lower bound", lambda: self._needs_after_applying(goal)) if any(counts) else []
+        needs = self._runner.run("computing the lower bound", lambda: self._needs_after_applying(goal)) if any(counts) else []
         return self._improve(counts, self.outcome, needs, budget(goal.placed.total()))
 
     def _improve(self, start: Counts, outcome: Callable[[Counts], Outcome], needs: list[Need], budget: int) -> Search:
+        """Search for a cheaper choice whose outcome is as good as that of ``start``, with at most ``budget`` evaluations."""
         limits = tuple(max(offer.pool.max - self._sizes[offer.pool.name], 0) for offer in self.offers)
         pools, goal = [offer.pool for offer in self.offers], outcome(start)
         search = Search(pools, limits, self._sizes, needs, lambda counts: outcome(counts).is_as_good_as(goal), budget)
@@ -71,59 +78,63 @@ class Growth:
         names = join(self._cluster, ((offer.template, offer.prefix, count) for offer, count in zip(self.offers, counts)), cordoned)
         self._cluster.apply(self._manifest)
         scale_to_minimums(self._cluster)
-        settle(self._cluster, ROLLOUT)
+        run_until_idle(self._cluster, ROLLOUT_TIMEOUT)
         return names
 
     def new_pods(self) -> list[Object]:
-        """The Pods that had no node before, in the order in which they are scheduled."""
-        pods = (pod for pod in self._pods() if uid_of(pod) not in self._settled)
+        """Return the Pods that had no node at the start, in the order in which they are scheduled."""
+        pods = (pod for pod in self._relevant_pods() if uid_of(pod) not in self._initially_bound)
         by_age = sorted(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
         return sorted(by_age, key=lambda pod: (not stays_with_node(pod), -pod["spec"].get("priority", 0)))
 
-    def _pods(self) -> list[Object]:
-        """The Pods that should run. More nodes cannot help gated Pods, those of other schedulers, or waiting Pods of DaemonSets."""
+    def _relevant_pods(self) -> list[Object]:
+        """Return the active Pods that the plan must place.
+
+        Left out are DaemonSet and mirror Pods that are bound or were already pending, and pending Pods that more nodes cannot help: those
+        with scheduling gates or an unknown scheduler.
+        """
         return [
             pod
             for pod in filter(is_active, self._cluster.objects("pods"))
-            if not (stays_with_node(pod) and (node_of(pod) or uid_of(pod) in self._waiting))
+            if not (stays_with_node(pod) and (node_of(pod) or uid_of(pod) in self._initially_pending))
             and (node_of(pod) or (has_scheduler(self._cluster, pod) and "schedulingGates" not in pod["spec"]))
         ]
 
-    def _victims(self) -> list[Object]:
+    def _lost_victims(self) -> list[Object]:
         """Return the preempted Pods whose work is lost: bare Pods, and those that would have to start over."""
         preempted = {event["involvedObject"].get("uid") for event in self._cluster.events(reason="Preempted")}
-        old = (pod for uid, pod in self._settled.items() if uid in preempted and is_active(pod))
+        old = (pod for uid, pod in self._initially_bound.items() if uid in preempted and is_active(pod))
         return [pod for pod in old if not is_replaceable(pod)]
 
     def _simulate(self, counts: Counts) -> Outcome:
         cluster = self._cluster
         revision = cluster.parts.store.revision
         self.apply(counts)
-        pods = [(workload_of(cluster, pod), pod) for pod in self._pods()]
+        pods = [(workload_of(cluster, pod), pod) for pod in self._relevant_pods()]
         pending = [(name, pod, why_pending(pod)) for name, pod in pods if not node_of(pod)]
-        pending += [(workload_of(cluster, pod), pod, f"Pod {key_of(pod)} is preempted and loses its work") for pod in self._victims()]
+        pending += [(workload_of(cluster, pod), pod, f"Pod {key_of(pod)} is preempted and loses its work") for pod in self._lost_victims()]
         outcome = outcome_of([(name, pod) for name, pod in pods if node_of(pod)], pending, self._spare.simulated(cluster))
-        return outcome._replace(reasons=dict(_refused(cluster, revision)) | outcome.reasons)
+        return outcome._replace(reasons=dict(_failed_creations(cluster, revision)) | outcome.reasons)
 
     def _predict(self) -> tuple[Counts, Outcome]:
         """Apply the manifests once to get their Pods, then search by placing those Pods in a ``Forecast``."""
         cluster = self._cluster
-        self.apply(self.nothing)
-        forecast, pods, victims = Forecast(cluster), self.new_pods(), self._victims()
+        self.apply(self.no_nodes)
+        forecast, pods, victims = Forecast(cluster), self.new_pods(), self._lost_victims()
         for pod in filter(node_of, pods):
             forecast.remove_pod(pod)
         for pod in victims:
             forecast.add_pod(pod, node_of(pod))
-        pods += [forecast.sibling(pod, name) for pod in pods if not node_of(pod) for name in _waiting_behind(cluster, pod)]
+        pods += [forecast.sibling(pod, name) for pod in pods if not node_of(pod) for name in _later_stateful_pods(cluster, pod)]
         names = {uid_of(pod): workload_of(cluster, pod) for pod in pods}
-        outcome = cache(lambda counts: self._forecast(forecast, pods, names, counts))
-        start = Greedy(self.offers, self.supplies, self._sizes, outcome).grow(self.nothing)
+        outcome = cache(lambda counts: self._predict_outcome(forecast, pods, names, counts))
+        start = GreedyNodeChooser(self.offers, self.supplies, self._sizes, outcome).grow(self.no_nodes)
         needs = self._needs([pod for pod in pods if names[uid_of(pod)] not in outcome(start).reasons])
         size = sum(len(forecast.pods(name)) for name in forecast.nodes) + len(pods) if self._spare.survive else len(pods)
         best = self._improve(start, outcome, needs, forecast_budget(size, len(self._spare.losses(forecast)))).best
         return best, outcome(best)
 
-    def _forecast(self, forecast: Forecast, pods: list[Object], names: dict[str, str], counts: Counts) -> Outcome:
+    def _predict_outcome(self, forecast: Forecast, pods: list[Object], names: dict[str, str], counts: Counts) -> Outcome:
         with forecast.trial():
             for offer, supply, count in zip(self.offers, self.supplies, counts):
                 for number in range(count):
@@ -132,7 +143,8 @@ class Growth:
             placed = [(names[uid_of(pod)], pod) for pod in pods if uid_of(pod) not in stuck]
             return outcome_of(placed, list(stuck.values()), self._spare.predicted(forecast))
 
-    def _measure(self) -> list[Supply]:
+    def _measure_supplies(self) -> list[Supply]:
+        """Add one cordoned node of each offer, to see which DaemonSet Pods it gets and what they leave free."""
         names = self.apply((1,) * len(self.offers), cordoned=True)
         daemons = [pod for pod in self._cluster.objects("pods") if stays_with_node(pod)]
         free = free_resources(self._cluster, daemons)
@@ -140,20 +152,20 @@ class Growth:
         return [Supply(node, free[name], [pod for pod in daemons if node_of(pod) == name]) for name, node in zip(names, nodes)]
 
     def _needs_after_applying(self, goal: Outcome) -> list[Need]:
-        self.apply(self.nothing)
+        self.apply(self.no_nodes)
         return self._needs([pod for pod in self.new_pods() if workload_of(self._cluster, pod) not in goal.reasons])
 
     def _needs(self, wanted: list[Object]) -> list[Need]:
         """Return the resources that new nodes must supply. Bound Pods keep theirs, unless a rollout or preemption may remove them."""
         cluster = self._cluster
         owners = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
-        old = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._settled or stays_with_node(pod))
+        old = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._initially_bound or stays_with_node(pod))
         free = free_resources(cluster, (pod for pod in old if owners.get(workload_of(cluster, pod)) in (None, controller_of(pod))))
         return needs_of(wanted, self.supplies, [Supply(node, free[name_of(node)]) for node in cluster.objects("nodes")])
 
 
-def _waiting_behind(cluster: Cluster, pod: Object) -> Iterator[str]:
-    """The names of the Pods that a StatefulSet creates only when this pending one is ready."""
+def _later_stateful_pods(cluster: Cluster, pod: Object) -> Iterator[str]:
+    """Yield the names of the Pods that a StatefulSet will create only when this pending Pod is ready."""
     reference, namespace, peek = controller_of(pod) or {}, namespace_of(pod), cluster.apiserver.peek
     owner = peek("statefulsets.apps", namespace, reference["name"]) if reference.get("kind") == "StatefulSet" else None
     if owner is not None and owner["spec"].get("podManagementPolicy") != "Parallel":
@@ -165,12 +177,12 @@ def _waiting_behind(cluster: Cluster, pod: Object) -> Iterator[str]:
                 return
 
 
-def _refused(cluster: Cluster, revision: int) -> Iterator[tuple[str, str]]:
+def _failed_creations(cluster: Cluster, revision: int) -> Iterator[tuple[str, str]]:
     """Yield (workload, message) for each FailedCreate Event after ``revision`` whose workload still lacks replicas."""
     for event in cluster.events(reason="FailedCreate"):
-        about = event["involvedObject"]
-        resource = cluster.apiserver.registry.of(about)
-        owner = resource and cluster.apiserver.peek(resource.name, about.get("namespace", ""), about["name"])
-        is_short = owner and owner["status"].get("replicas", 0) < owner["spec"].get("replicas", 1)
-        if owner and is_short and int(event["metadata"]["resourceVersion"]) > revision:
+        involved = event["involvedObject"]
+        resource = cluster.apiserver.registry.of(involved)
+        owner = resource and cluster.apiserver.peek(resource.name, involved.get("namespace", ""), involved["name"])
+        lacks_replicas = owner and owner["status"].get("replicas", 0) < owner["spec"].get("replicas", 1)
+        if owner and lacks_replicas and int(event["metadata"]["resourceVersion"]) > revision:
             yield workload_of(cluster, owner), event["message"]

@@ -1,6 +1,6 @@
-"""Measure the effect of a disruption on Pods, workloads and Services. The cost is proportional to the number of changes.
+"""Measure the effect of a drain or an outage on Pods, workloads and Services, by following the API server's writes.
 
-``observe/replicas.py`` defines when a Pod counts as serving.
+After the initial scan, the work is proportional to the number of changes. ``observe/replicas.py`` defines when a Pod counts as serving.
 """
 
 from collections import defaultdict
@@ -29,11 +29,11 @@ class Impact:
 
     Attributes:
         services: Each Service that lost its last ready endpoint, with the seconds without one; None if it did not recover.
-        budgets: Each PodDisruptionBudget that had fewer ready Pods than it demands, with the seconds; None if it still has.
+        budgets: Each PodDisruptionBudget that had fewer ready Pods than it demands, with the seconds; None if it did not recover.
         pending: The new Pods without a node, by workload.
         degraded: How many fewer ready Pods each workload has at the end, for any reason.
         refused: The workloads whose replacements admission refuses.
-        reasons: Why, for each pending or degraded workload.
+        reasons: The cause for each workload in ``pending`` or ``degraded``.
         moved: The Pods that were replaced on a node: ``workload``, ``pod``, ``from``, ``replacement`` and ``to``.
         lost: Pods without a controller, which nothing creates again.
         lost_data: Deleted Pods that had an emptyDir volume.
@@ -52,7 +52,7 @@ class Impact:
     node_changes: list[Object] = field(default_factory=list)
 
     def scaling_sentence(self) -> str:
-        """What the autoscaler adds, as one more sentence; "" if nothing."""
+        """Return a sentence with a leading space about the nodes that the autoscaler added, or "" if it added none."""
         count = sum(each["action"] == LAUNCHED for each in self.node_changes)
         return f" The autoscaler adds {counted(count, 'node')}." if count else ""
 
@@ -69,66 +69,69 @@ class Impact:
 
 
 def downtime(seconds: float | None) -> str:
-    """A Service's time without endpoints, for a table."""
+    """Format a duration for a table. None means that there was no recovery."""
     return "never recovers" if seconds is None else format_duration(max(round(seconds), 1) * SECOND)
 
 
-class Observer:
-    """Compares a cluster with its state at the time of construction."""
+class ImpactTracker:
+    """Tracks how a cluster's Pods and Services change after the time of construction."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._start_ns = cluster, cluster.kernel.now_ns
         self.services, self._budgets = availability.of_services(cluster), availability.of_budgets(cluster)
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
-        self._before = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
+        self._initial_pods = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
         self._on_node: defaultdict[str, list[Object]] = defaultdict(list)
         self._ready: set[str] = set()
-        self._changed: dict[str, Object | None] = {}
+        self._changed: dict[str, Object | None] = {}  # the latest state of each changed Pod by uid; None if it was deleted
         self._warnings: dict[tuple[str, str], str] = {}  # the last warning Event by namespace and name
-        self._refused: set[str] = set()  # the uids of controllers that failed to create a Pod
-        for uid, pod in self._before.items():
+        self._failed_creators: set[str] = set()  # the uids of controllers that failed to create a Pod
+        for uid, pod in self._initial_pods.items():
             self._on_node[node_of(pod)].append(pod)
-            self._count(uid, pod)
+            self._update_ready(uid, pod)
         self._was_ready = set(self._ready)
         cluster.apiserver.audit.append(self._on_write)
 
-    def lose(self, nodes: Iterable[str]) -> None:
-        """Note that nodes have stopped."""
+    def mark_nodes_down(self, nodes: Iterable[str]) -> None:
+        """Record that nodes have stopped. Their Pods count as gone at once, before the API reflects the failure."""
         for name in nodes:
             if name not in self._down_nodes:
                 self._down_nodes.add(name)
                 for pod in self._on_node[name]:
-                    self._count(uid_of(pod), self._changed.setdefault(uid_of(pod), pod))
+                    self._update_ready(uid_of(pod), self._changed.setdefault(uid_of(pod), pod))
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         if request.resource == "pods":
             uid = uid_of(obj)
-            if obj["status"].get("phase") == "Succeeded" and not is_terminating(obj):  # it has done its work
-                self._before.pop(uid, None)
+            if obj["status"].get("phase") == "Succeeded" and not is_terminating(obj):  # a completed Pod is not a loss
+                self._initial_pods.pop(uid, None)
             self._changed[uid] = None if is_removal(request, obj, revision) else obj
-            self._count(uid, self._changed[uid])
+            self._update_ready(uid, self._changed[uid])
 
     def _is_alive(self, pod: Object) -> bool:
         return is_active(pod) and node_of(pod) not in self._down_nodes
 
-    def _count(self, uid: str, pod: Object | None) -> None:
+    def _update_ready(self, uid: str, pod: Object | None) -> None:
         is_ready = pod is not None and self._is_alive(pod) and is_true(pod, "Ready")
-        (self._ready.add if is_ready else self._ready.discard)(uid)
+        if is_ready:
+            self._ready.add(uid)
+        else:
+            self._ready.discard(uid)
 
     def gone(self) -> list[Object]:
         """Return the Pods that no longer run, in their original state."""
-        changed = ((self._before[uid], pod) for uid, pod in self._changed.items() if uid in self._before)
+        changed = ((self._initial_pods[uid], pod) for uid, pod in self._changed.items() if uid in self._initial_pods)
         return [old for old, pod in changed if pod is None or not self._is_alive(pod)]
 
     def impact(self) -> Impact:
-        """What has happened so far; the longest interruptions first."""
+        """Return the effects so far. The longest interruptions are listed first."""
         impact = Impact(services=self.services.shortages(), budgets=self._budgets.shortages())
         changed = self._cluster.autoscaler.history.changes if self._cluster.autoscaler else ()
         impact.node_changes = [as_dict(change, self._start_ns) for change in changed if change.time_ns >= self._start_ns]
         self._read_events()
         changes: defaultdict[str, tuple[list[Object], list[Object]]] = defaultdict(lambda: ([], []))  # gone, new
         for uid, pod in self._changed.items():
-            old, is_alive = self._before.get(uid), pod is not None and self._is_alive(pod)
+            old, is_alive = self._initial_pods.get(uid), pod is not None and self._is_alive(pod)
             if old is not None and not is_alive and not stays_with_node(old):
                 changes[workload_of(self._cluster, old)][0].append(old)
             elif old is None and pod is not None and is_alive and not stays_with_node(pod):
@@ -140,10 +143,10 @@ class Observer:
     def _read_events(self) -> None:
         events = (each for each in self._cluster.objects("events") if each.get("type") == "Warning")
         for event in sorted(events, key=lambda each: int(each["metadata"]["resourceVersion"])):
-            about = event.get("involvedObject", {})
-            self._warnings[namespace_of(event), about.get("name", "")] = event.get("message", "")
+            involved = event.get("involvedObject", {})
+            self._warnings[namespace_of(event), involved.get("name", "")] = event.get("message", "")
             if event.get("reason") == "FailedCreate":
-                self._refused.add(about.get("uid", ""))
+                self._failed_creators.add(involved.get("uid", ""))
 
     def _add_workload(self, impact: Impact, workload: str, gone: list[Object], new: list[Object]) -> None:
         impact.lost_data += [key_of(pod) for pod in gone if any("emptyDir" in volume for volume in pod["spec"].get("volumes", ()))]
@@ -158,7 +161,7 @@ class Observer:
         missing = sum(uid_of(pod) in self._was_ready for pod in gone) - sum(uid_of(pod) in self._ready for pod in new)
         if missing > 0 and not self._has_completed(gone[0]):
             impact.degraded[workload], impact.reasons[workload] = missing, self._why_degraded(gone, placed)
-            is_refused = len(new) < len(gone) and (controller_of(gone[0]) or {})["uid"] in self._refused
+            is_refused = len(new) < len(gone) and (controller_of(gone[0]) or {})["uid"] in self._failed_creators
             impact.refused += [workload] if is_refused else []
         if waiting:
             impact.pending[workload], impact.reasons[workload] = len(waiting), without_preemption(why_pending(waiting[0]))
@@ -172,7 +175,7 @@ class Observer:
         unready = [pod for pod in placed if uid_of(pod) not in self._ready]
         if not unready and any(self._changed[uid_of(pod)] is not None for pod in gone):
             return "the old Pod stays on its node, and is not replaced until it is gone"
-        about = unready[0]["metadata"] if unready else controller_of(gone[0]) or {}
-        message = self._warnings.get((namespace_of(gone[0]), about["name"]))
+        involved = unready[0]["metadata"] if unready else controller_of(gone[0]) or {}
+        message = self._warnings.get((namespace_of(gone[0]), involved["name"]))
         what = "the replacement does not become ready" if unready else "the controller has created no replacement"
         return f"{what}: {message}" if message else what

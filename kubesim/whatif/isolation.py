@@ -1,4 +1,4 @@
-"""Run a what-if experiment on a branch of a cluster, so that the cluster stays unchanged."""
+"""Run a what-if experiment on a copy of a cluster (``Cluster.branch``), so that the original stays unchanged."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -10,15 +10,16 @@ from kubesim.cluster.config import Duration
 from kubesim.drive.child_process import Progress, Result, report
 from kubesim.kernel.durations import Nanoseconds
 
-LEAD_IN = "1m"
+LEAD_IN = "1m"  # how long work in progress may take to finish before an experiment
 ENDPOINT_CONTROLLERS = ("endpoints-controller", "endpointslice-controller")
 WEBHOOKS = ("mutatingwebhookconfigurations.admissionregistration.k8s.io", "validatingwebhookconfigurations.admissionregistration.k8s.io")
 
 
 def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | None, autoscales: bool = False) -> Result:
-    """Run a question's experiment, without the user's callbacks and CronJobs, after work in progress has had a minute to finish.
+    """Run ``experiment`` on a copy of the cluster, and return its result.
 
-    A node autoscaler removes no healthy node meanwhile, and adds nodes only with ``autoscales``.
+    On the copy, the user's callbacks are removed, CronJobs are suspended, and work in progress gets a minute to finish. A node autoscaler
+    removes no healthy node, and adds nodes only with ``autoscales``.
     """
 
     def prepared(cluster: Cluster) -> Result:
@@ -28,11 +29,11 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
             cluster.autoscaler.adds_nodes, cluster.autoscaler.removes_healthy_nodes = autoscales, False
             if not autoscales:
                 cluster.autoscaler.warn("it is paused for this question, which is about the nodes as they are")
-        for cron_job in cluster.objects("cronjobs.batch"):  # their Pods would be taken for effects of the experiment
-            with suppress(ApiError):  # it is not valid in v1.36
+        for cron_job in cluster.objects("cronjobs.batch"):  # their Pods would be mistaken for effects of the experiment
+            with suppress(ApiError):  # a CronJob from a dump may be invalid in v1.36
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         _stop_endpoint_controllers(cluster)
-        settle(cluster, LEAD_IN)
+        run_until_idle(cluster, LEAD_IN)
         return experiment(report)
 
     return cluster.branch(prepared, progress=progress)
@@ -49,8 +50,8 @@ def _stop_endpoint_controllers(cluster: Cluster) -> None:
                 worker.stop()
 
 
-class Trials:
-    """Runs the trials of a search, each on its own copy, and counts them."""
+class SimulationRunner:
+    """Runs the simulations of a search, each on a new copy of the cluster, and counts them. ``show`` reports progress."""
 
     def __init__(self, cluster: Cluster, show: Progress) -> None:
         self._cluster = cluster
@@ -58,13 +59,13 @@ class Trials:
         self.count = 0
 
     def run(self, what: str, trial: Callable[[], Result]) -> Result:
-        """Run one trial; ``what`` is for the progress line."""
+        """Call ``trial`` on a copy of the cluster, and return its result. ``what`` describes it in the progress line."""
         self.count += 1
         self.show(f"simulation {self.count}: {what}")
         return self._cluster.branch(lambda copy: trial())
 
 
-def settle(cluster: Cluster, timeout: Duration) -> None:
+def run_until_idle(cluster: Cluster, timeout: Duration) -> None:
     """Run until the cluster is idle, or for ``timeout``."""
     with suppress(NotConverged):
         cluster.run_until_converged(Nanoseconds(timeout) if isinstance(timeout, int) else timeout)

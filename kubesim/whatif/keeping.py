@@ -1,4 +1,7 @@
-"""Find nodes that a plan must not remove, regardless of free capacity: by both autoscalers' drain rules, or to keep work and data."""
+"""Find the nodes that ``whatif.plan`` must not remove, however much capacity is free.
+
+A node is kept if the drain rules of Cluster Autoscaler or Karpenter block its removal, or if removing it would lose work or data.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -6,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from kubesim.api.documents import value_at
 from kubesim.api.meta import labels_of, name_of
 from kubesim.api.node_labels import is_control_plane, is_place
-from kubesim.autoscaler.drain_rules import NODE_REASONS, Stay, disruption_blocker, drain_blocker, node_blocker
+from kubesim.autoscaler.drain_rules import NODE_REASONS, KeepReason, disruption_blocker, drain_blocker, node_blocker
 from kubesim.autoscaler.options import DrainOptions
 from kubesim.autoscaler.records import SAFE_TO_EVICT, Pod
 from kubesim.autoscaler.view import BUDGETS, View
@@ -21,34 +24,36 @@ RULES = DrainOptions(skip_nodes_with_system_pods=False, skip_nodes_with_local_st
 
 def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
     """Return the reason for each node that must stay. ``movable`` has the Pods that a drain of each node would evict."""
-    reasons, view, now_ns = dict(_with_data(cluster)), View(), cluster.kernel.now_ns
+    reasons, view, now_ns = dict(_nodes_with_volumes(cluster)), View(), cluster.kernel.now_ns
     for budget in cluster.objects(BUDGETS):  # only a PodDisruptionBudget that never allows an eviction keeps a node
-        is_closed = 0 < (value_at(budget, "status.expectedPods") or 0) <= budget["status"].get("desiredHealthy", 0)
-        view.set_object(BUDGETS, {**budget, "status": {"disruptionsAllowed": int(not is_closed)}})
+        never_allows_eviction = 0 < (value_at(budget, "status.expectedPods") or 0) <= budget["status"].get("desiredHealthy", 0)
+        view.set_object(BUDGETS, {**budget, "status": {"disruptionsAllowed": int(not never_allows_eviction)}})
     for node in cluster.objects("nodes"):
-        stays = [Stay("NotAutoscaled", "it is a control plane node")] if is_control_plane(node) else []
-        stays += filter(None, (node_blocker(node, annotation) for annotation in NODE_REASONS))
+        blockers = [KeepReason("NotAutoscaled", "it is a control plane node")] if is_control_plane(node) else []
+        blockers += filter(None, (node_blocker(node, annotation) for annotation in NODE_REASONS))
         for pod in map(view.make_pod, movable[name_of(node)]):
-            stays += filter(None, (drain_blocker(view, pod, RULES, now_ns), disruption_blocker(view, pod, now_ns), _lost_work(pod)))
-        if stays:
-            reasons[name_of(node)] = stays[0].message
+            blockers += filter(
+                None, (drain_blocker(view, pod, RULES, now_ns), disruption_blocker(view, pod, now_ns), _lost_work_blocker(pod))
+            )
+        if blockers:
+            reasons[name_of(node)] = blockers[0].message
     return reasons
 
 
-def _lost_work(pod: Pod) -> Stay | None:
-    """Check whether evicting a Pod would lose its work. A plan avoids that, even where an autoscaler would not."""
+def _lost_work_blocker(pod: Pod) -> KeepReason | None:
+    """Return a blocker if evicting a Pod would lose its work. A plan avoids that, even where an autoscaler would not."""
     if pod.annotations.get(DO_NOT_EVICT) == "true":
-        return Stay("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_EVICT}: "true"')
-    is_released = any(pod.owner) and pod.annotations.get(SAFE_TO_EVICT) == "true"
-    return None if is_released or is_replaceable(pod.obj) else Stay("LosesWork", f"Pod {pod.info.key} would lose its work")
+        return KeepReason("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_EVICT}: "true"')
+    is_safe_to_evict = any(pod.owner) and pod.annotations.get(SAFE_TO_EVICT) == "true"
+    return None if is_safe_to_evict or is_replaceable(pod.obj) else KeepReason("LosesWork", f"Pod {pod.info.key} would lose its work")
 
 
-def _with_data(cluster: Cluster) -> Iterator[tuple[str, str]]:
-    """The nodes that hold a PersistentVolume which is or was in use. A zonal volume is on none of them."""
-    holders = defaultdict(list)
+def _nodes_with_volumes(cluster: Cluster) -> Iterator[tuple[str, str]]:
+    """Yield (node name, reason) for the nodes that store a claimed PersistentVolume. A zonal volume is tied to no single node."""
+    nodes_by_label = defaultdict(list)
     for node in cluster.objects("nodes"):
         for pair in (*labels_of(node).items(), ("metadata.name", name_of(node))):
-            holders[pair].append(node)
+            nodes_by_label[pair].append(node)
     for volume in cluster.objects("persistentvolumes"):
         claim, required = volume["spec"].get("claimRef"), value_at(volume, "spec.nodeAffinity.required")
         terms = (required or {}).get("nodeSelectorTerms", ()) if claim else ()
@@ -56,6 +61,6 @@ def _with_data(cluster: Cluster) -> Iterator[tuple[str, str]]:
         pairs = [(each["key"], value) for each in rules if not is_place(each["key"]) for value in each.get("values", ())]
         spec = {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}}
         is_local = "local" in volume["spec"] or "hostPath" in volume["spec"]
-        for node in (node for pair in pairs if is_local or len(holders[pair]) == 1 for node in holders[pair]):
+        for node in (node for pair in pairs if is_local or len(nodes_by_label[pair]) == 1 for node in nodes_by_label[pair]):
             if matches_node(spec, dict(labels_of(node)), name_of(node)):
                 yield name_of(node), f"it holds the volume {name_of(volume)} of the claim {claim.get('namespace')}/{claim.get('name')}"

@@ -1,4 +1,7 @@
-"""Necessary conditions for a plan: for each resource, the nodes that Pods may use must have as much as the Pods request."""
+"""Compute the resource totals that any plan must supply: the nodes that Pods may use must have at least what those Pods request.
+
+The search in ``search.py`` uses these necessary conditions (``Need``) to discard choices without simulating them.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
@@ -21,7 +24,7 @@ class Supply(NamedTuple):
     daemons: Sequence[Object] = ()
 
     def admits(self, pod: Object) -> bool:
-        """Whether node selector, node affinity and taints allow a Pod here."""
+        """Return whether the Pod's node selector, node affinity and tolerations allow it on this node."""
         taints = (taint for taint in self.node["spec"].get("taints", ()) if taint["effect"] != "PreferNoSchedule")
         spec = pod["spec"]
         return matches_node(spec, dict(labels_of(self.node)), name_of(self.node)) and all(tolerates(spec, taint) for taint in taints)
@@ -40,11 +43,11 @@ def needs_of(pods: Iterable[Object], options: Sequence[Supply], fixed: Sequence[
         demands[usable] += demand_of(group)
     needs = []
     for usable in dict.fromkeys([*demands, frozenset().union(*demands)]):
-        lacking = sum((demand for nodes, demand in demands.items() if nodes <= usable), Counter[str]())
+        unmet = sum((demand for nodes, demand in demands.items() if nodes <= usable), Counter[str]())
         for index in usable:
             if index >= len(options):
-                lacking -= supplies[index].free
-        for name, amount in lacking.items():
+                unmet -= supplies[index].free
+        for name, amount in unmet.items():
             needs.append(Need(amount, tuple(each.free[name] * (index in usable) for index, each in enumerate(options))))
     return needs
 

@@ -1,4 +1,4 @@
-"""Add new nodes modelled on those of an existing pool."""
+"""Add new nodes to a cluster in a what-if experiment, modelled on its existing nodes. Rolling drains and ``plan`` use this."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -16,7 +16,7 @@ JOIN_TIME = "15s"
 
 
 def replacement_templates(cluster: Cluster, names: Sequence[str]) -> dict[str, NodeTemplate]:
-    """For each of these nodes, a fresh one of its pool, size and zone. A node without a pool label is a pool by itself."""
+    """Return a template for a new node with the pool, size and zone of each named node. A node without a pool label is its own pool."""
     nodes, templates = {name_of(node): node for node in cluster.objects("nodes")}, NodeTemplates(cluster.objects)
     pools = defaultdict(list)
     for node in nodes.values():
@@ -33,7 +33,7 @@ def _pool_of(node: Object) -> tuple[str, bool]:
 def join(cluster: Cluster, orders: Iterable[tuple[NodeTemplate, str, int]], cordoned: bool = False) -> list[str]:
     """Add nodes and return their names. Each of ``orders`` is (template, name prefix, count).
 
-    DaemonSet Pods are scheduled first, because other Pods could otherwise fill the node.
+    The nodes start cordoned, so that DaemonSet Pods are bound before other Pods fill them. With ``cordoned``, they remain so.
     """
     taken, planned = set(map(name_of, cluster.objects("nodes"))), dict[str, NodeTemplate]()
     for template, prefix, number in orders:

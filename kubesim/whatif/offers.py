@@ -1,4 +1,8 @@
-"""The kinds of new node that a plan can add, and a greedy choice among them."""
+"""The kinds of new node that ``whatif.plan`` can add (``Offer``), and a greedy algorithm that chooses how many of each.
+
+A pool is a configured type of machine. A choice, or ``counts``, is the number of new nodes of each offer. ``Shortage`` measures how much of
+the requested spare capacity is missing.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -14,8 +18,8 @@ from kubesim.whatif.search import Counts
 from kubesim.whatif.spare import EPSILON, Shortage
 from kubesim.workload.pools import Pool, name_prefix
 
-CAREFUL_ROUNDS = 4  # then the smallest step doubles in each round
-LEAP = 4  # the factor on the last step that is tried before giving up
+SINGLE_STEP_ROUNDS = 4  # after this many rounds, the minimum step doubles in each round
+LAST_TRY_FACTOR = 4  # if a step does not help, one this many times larger is tried before giving up
 
 
 class Offer(NamedTuple):
@@ -32,10 +36,15 @@ class Offer(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """The result of a trial.
+    """The predicted or simulated result of a choice.
 
-    By workload, ``placed`` and ``pending`` count Pods, ``reasons`` says why Pods are pending, and ``samples`` has one pending Pod. ``used``
-    is the sum of the placed Pods' requests.
+    Attributes:
+        placed: The number of placed Pods, by workload.
+        pending: The number of pending Pods, by workload.
+        reasons: Why each incomplete workload does not run.
+        samples: One pending Pod of each workload.
+        used: The sum of the placed Pods' requests.
+        shortage: The missing spare capacity.
     """
 
     placed: Counter[str]
@@ -47,8 +56,8 @@ class Outcome(NamedTuple):
 
     def is_as_good_as(self, goal: "Outcome") -> bool:
         """Whether it places at least as many Pods as ``goal``, and keeps at least as much spare capacity."""
-        places = self.reasons.keys() <= goal.reasons.keys() and all(self.placed[name] >= goal.placed[name] for name in goal.reasons)
-        return places and self.shortage.is_within(goal.shortage)
+        places_as_many = self.reasons.keys() <= goal.reasons.keys() and all(self.placed[name] >= goal.placed[name] for name in goal.reasons)
+        return places_as_many and self.shortage.is_within(goal.shortage)
 
 
 def outcome_of(placed: Sequence[tuple[str, Object]], pending: Sequence[tuple[str, Object, str]], shortage: Shortage) -> Outcome:
@@ -59,13 +68,17 @@ def outcome_of(placed: Sequence[tuple[str, Object]], pending: Sequence[tuple[str
 
 
 def offers_of(cluster: Cluster, pools: Sequence[Pool]) -> list[Offer]:
-    """An offer for each pool and zone, the most expensive first."""
+    """Return an offer for each pool and zone, the most expensive first."""
     templates, pools = NodeTemplates(cluster.objects), sorted(pools, key=lambda pool: -pool.price)
     return [Offer(pool, *each) for pool in pools for each in pool.fresh_nodes(list(filter(pool.has, templates.nodes)), templates).items()]
 
 
-class Greedy:
-    """Adds the nodes that place the most for their price, until none help. ``outcome`` predicts or simulates a choice."""
+class GreedyNodeChooser:
+    """Repeatedly adds the nodes that give the most improvement for their price, until none help.
+
+    ``supplies`` has the free resources of one node of each offer, and ``sizes`` the current size of each pool. ``outcome`` predicts or
+    simulates a choice.
+    """
 
     def __init__(
         self, offers: Sequence[Offer], supplies: Sequence[Supply], sizes: Counter[str], outcome: Callable[[Counts], Outcome]
@@ -74,16 +87,16 @@ class Greedy:
 
     def grow(self, counts: Counts) -> Counts:
         """Add nodes until the Pods are placed, and then until the spare capacity is reached."""
-        for best_step in (self._for_pods, self._for_spare):
+        for best_step in (self._step_for_pods, self._step_for_spare):
             for round_ in count():
-                smallest = 1 << max(round_ - CAREFUL_ROUNDS, 0)
-                better = best_step(counts, smallest) or best_step(counts, smallest * LEAP)
+                step_min = 1 << max(round_ - SINGLE_STEP_ROUNDS, 0)
+                better = best_step(counts, step_min) or best_step(counts, step_min * LAST_TRY_FACTOR)
                 if better is None:
                     break
                 counts = better
         return counts
 
-    def _for_pods(self, counts: Counts, smallest: int) -> Counts | None:
+    def _step_for_pods(self, counts: Counts, step_min: int) -> Counts | None:
         before = self._outcome(counts)
         wanted = demand_of(before.samples[name] for name in before.pending.elements())
 
@@ -93,9 +106,9 @@ class Greedy:
                 return max(share, 1 / before.pending.total())
             return share if after.used["pods"] > before.used["pods"] or after.used > before.used else 0
 
-        return self._best(counts, self._steps(counts, self._filled(before), smallest), gain)
+        return self._best_step(counts, self._candidate_steps(counts, self._nodes_to_fill(before), step_min), gain)
 
-    def _for_spare(self, counts: Counts, smallest: int) -> Counts | None:
+    def _step_for_spare(self, counts: Counts, step_min: int) -> Counts | None:
         before = self._outcome(counts)
         if not any(before.shortage):
             return None
@@ -103,30 +116,30 @@ class Greedy:
         def gain(after: Outcome) -> float:
             return sum(before.shortage) - sum(after.shortage) if after.reasons.keys() <= before.reasons.keys() else 0
 
-        return self._best(counts, self._steps(counts, dict.fromkeys(range(len(counts)), 0), smallest), gain)
+        return self._best_step(counts, self._candidate_steps(counts, dict.fromkeys(range(len(counts)), 0), step_min), gain)
 
-    def _best(self, counts: Counts, steps: Iterable[Counts], gain: Callable[[Outcome], float]) -> Counts | None:
+    def _best_step(self, counts: Counts, steps: Iterable[Counts], gain: Callable[[Outcome], float]) -> Counts | None:
         def value(step: Counts) -> float:
             return gain(self._outcome(step)) / sum(offer.pool.price * (new - old) for offer, new, old in zip(self._offers, step, counts))
 
         best = max((step for step in steps if step != counts), key=value, default=None)
         return best if best is not None and gain(self._outcome(best)) > EPSILON else None
 
-    def _filled(self, before: Outcome) -> dict[int, int]:
-        """For each offer that can take some of the waiting Pods, how many nodes those would fill."""
-        filled = {}
+    def _nodes_to_fill(self, before: Outcome) -> dict[int, int]:
+        """Return, for each offer that can take some of the pending Pods, how many of its nodes those Pods would fill."""
+        node_counts = {}
         for index, supply in enumerate(self._supplies):
             fitting = {name for name, pod in before.samples.items() if supply.admits(pod) and demand_of([pod]) <= supply.free}
             if demand := +demand_of(before.samples[name] for name in before.pending.elements() if name in fitting):
-                filled[index] = max(amount // supply.free[name] for name, amount in demand.items())
-        return filled
+                node_counts[index] = max(amount // supply.free[name] for name, amount in demand.items())
+        return node_counts
 
-    def _steps(self, counts: Counts, filled: dict[int, int], smallest: int) -> Iterator[Counts]:
-        """Yield the choices to try next: ``filled[i]`` more nodes of offer ``i``, in its zone or spread over its pool's zones."""
-        for index, nodes in filled.items():
+    def _candidate_steps(self, counts: Counts, node_counts: dict[int, int], step_min: int) -> Iterator[Counts]:
+        """Yield the choices to try next: ``node_counts[i]`` more nodes of offer ``i``, in its zone or spread over its pool's zones."""
+        for index, nodes in node_counts.items():
             pool = self._offers[index].pool
             siblings = [other for other, offer in enumerate(self._offers) if offer.pool is pool]
-            room = max(pool.max - self._sizes[pool.name] - sum(counts[other] for other in siblings), 0)
-            for group in (sorted(filled.keys() & siblings), [index]):
-                more = Counter(islice(cycle(group), min(max(nodes, smallest * len(group)), room)))
+            nodes_below_max = max(pool.max - self._sizes[pool.name] - sum(counts[other] for other in siblings), 0)
+            for group in (sorted(node_counts.keys() & siblings), [index]):
+                more = Counter(islice(cycle(group), min(max(nodes, step_min * len(group)), nodes_below_max)))
                 yield tuple(old + more[other] for other, old in enumerate(counts))

@@ -1,4 +1,4 @@
-"""What happens if nodes are lost without warning."""
+"""``whatif.outage``: simulate the sudden loss of nodes or zones, and report which Services and workloads are disrupted."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -14,12 +14,12 @@ from kubesim.report import Section
 from kubesim.report.units import counted
 from kubesim.snapshot.model import some
 from kubesim.whatif.answer import Answer
-from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
-from kubesim.whatif.impact import Impact, Observer, downtime
-from kubesim.whatif.isolation import Progress, on_copy, settle
+from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing_pod_keys
+from kubesim.whatif.impact import Impact, ImpactTracker, downtime
+from kubesim.whatif.isolation import Progress, on_copy, run_until_idle
 from kubesim.whatif.pods import pods_on
 from kubesim.whatif.quorum import stops_control_plane
-from kubesim.whatif.self_check import unexplained
+from kubesim.whatif.self_check import placement_warnings
 
 
 @dataclass(kw_only=True)
@@ -28,7 +28,8 @@ class Scenario(Impact):
 
     Attributes:
         settled: False if the cluster was still changing at the end.
-        stops_control_plane: Whether the real one would stop. The simulated one goes on, so the ``moved`` Pods would not really move.
+        stops_control_plane: Whether a real control plane would stop. The simulated one keeps running, so in that case the
+            ``moved`` Pods would not move in a real cluster.
     """
 
     name: str
@@ -75,14 +76,16 @@ class Outage(Answer):
         effect += f" It takes {counted(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
         effect += worst.scaling_sentence()
         stopping = [each.name for each in self.scenarios if each.stops_control_plane]
-        halt = f" The control plane stops without {some(stopping)}, and then no Pod is really replaced." if stopping else ""
+        control_plane_note = f" The control plane stops without {some(stopping)}, and then no Pod is really replaced." if stopping else ""
         if len(self.scenarios) == 1:
-            return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}{halt}"
+            return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}{control_plane_note}"
         points = f"{counted(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages."
-        return f"{points} The worst, {worst.name}, {effect}{halt}" if self.harmful else f"{points}{halt or ' Everything recovers.'}"
+        if self.harmful:
+            return f"{points} The worst, {worst.name}, {effect}{control_plane_note}"
+        return f"{points}{control_plane_note or ' Everything recovers.'}"
 
     def sections(self) -> Sequence[Section]:
-        """Single points of failure first, then what never recovers."""
+        """Return the tables of single points of failure, violated PodDisruptionBudgets, and workloads that never recover."""
         if len(self.scenarios) == 1:
             return self.scenarios[0].harm_sections()
         services = [(each.name, service, downtime(seconds)) for each in self.scenarios for service, seconds in each.services.items()]
@@ -112,40 +115,40 @@ def outage(
     Raises:
         ValueError: A node is unknown, none is selected, or none has a zone.
     """
-    groups, horizon_ns = _groups(cluster, nodes, selector, each), duration_ns("horizon", horizon)
+    groups, horizon_ns = _scenario_nodes(cluster, nodes, selector, each), duration_ns("horizon", horizon)
 
-    def lose(observer: Observer, name: str, cluster: Cluster) -> Scenario:
+    def run_scenario(observer: ImpactTracker, name: str, cluster: Cluster) -> Scenario:
         if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # no node can launch in a lost zone
             zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
             cloud.sell_out([offering for offering in cloud.offerings if offering.zone in zones])
         stops = stops_control_plane(cluster, groups[name])
         for node in groups[name]:
             cluster.fail_node(node)
-        observer.lose(groups[name])
-        settle(cluster, horizon_ns)
+        observer.mark_nodes_down(groups[name])
+        run_until_idle(cluster, horizon_ns)
         return Scenario(name=name, nodes=groups[name], settled=cluster.converged, stops_control_plane=stops, **vars(observer.impact()))
 
-    def experiment(show: Progress) -> Outage:
+    def experiment(show_progress: Progress) -> Outage:
         lost = [node for group in groups.values() for node in group]
-        observer, scenarios, pods = Observer(cluster), [], pods_on(cluster, lost)
+        observer, scenarios, pods = ImpactTracker(cluster), [], pods_on(cluster, lost)
         for number, name in enumerate(groups, 1):
-            show(f"outage {number:,} of {len(groups):,}: {name}")
-            scenarios.append(cluster.branch(partial(lose, observer, name)))
+            show_progress(f"outage {number:,} of {len(groups):,}: {name}")
+            scenarios.append(cluster.branch(partial(run_scenario, observer, name)))
         scenarios.sort(key=lambda scenario: (scenario.is_stranding, scenario.severity), reverse=True)
         points = [each.name for each in scenarios if each.services or each.budgets or each.is_stranding]
         answer = Outage(single_points_of_failure=points, scenarios=scenarios)
-        is_short = any(scenario.pending for scenario in scenarios)
-        answer.warnings = [*_caveats(cluster, scenarios, horizon_ns), *(autoscaler_caveat(cluster) if is_short else ())]
-        answer.warnings += unexplained(cluster, pods)
-        names = [*lost, *(competing(cluster) if is_short else ())]
+        has_pending_pods = any(scenario.pending for scenario in scenarios)
+        answer.warnings = [*_scenario_warnings(cluster, scenarios, horizon_ns), *(autoscaler_caveat(cluster) if has_pending_pods else ())]
+        answer.warnings += placement_warnings(cluster, pods)
+        names = [*lost, *(competing_pod_keys(cluster) if has_pending_pods else ())]
         add_warnings(answer, cluster, pods, ("Service", "PersistentVolume", "PodDisruptionBudget"), names)
         return answer
 
     return on_copy(cluster, experiment, progress, autoscales=True)
 
 
-def _groups(cluster: Cluster, nodes: Sequence[str], selector: str, each: str | None) -> dict[str, list[str]]:
-    """The nodes of each scenario, by its name."""
+def _scenario_nodes(cluster: Cluster, nodes: Sequence[str], selector: str, each: str | None) -> dict[str, list[str]]:
+    """Return the names of the nodes that each scenario loses, by scenario name."""
     if each not in (None, "node", "zone"):
         raise ValueError(f'each is {each!r}; expected "node" or "zone"')
     zones = {name_of(node): zone_of(node) for node in cluster.objects("nodes")}
@@ -161,7 +164,7 @@ def _groups(cluster: Cluster, nodes: Sequence[str], selector: str, each: str | N
     return dict(sorted(groups.items()))
 
 
-def _caveats(cluster: Cluster, scenarios: list[Scenario], horizon_ns: int) -> list[str]:
+def _scenario_warnings(cluster: Cluster, scenarios: list[Scenario], horizon_ns: int) -> list[str]:
     lost = {name for scenario in scenarios for name in scenario.nodes}
     found = {
         f"the cluster was still busy after {format_duration(horizon_ns)}": [each.name for each in scenarios if not each.settled],

@@ -1,4 +1,7 @@
-"""Capacity planning: find the nodes to add so that all Pods run, or the nodes that can be removed."""
+"""``whatif.plan``: find the cheapest nodes to add so that all Pods run, or else the nodes that can be removed.
+
+A pool is a configured type of machine with a price. ``growing.py`` and ``shrinking.py`` do the two searches; this module builds the result.
+"""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -14,25 +17,25 @@ from kubesim.report.units import counted
 from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
-from kubesim.whatif.caveats import add_warnings, competing
+from kubesim.whatif.caveats import add_warnings, competing_pod_keys
 from kubesim.whatif.demand import Demand, as_simulated, waiting_demand
 from kubesim.whatif.drains import drain_patiently
-from kubesim.whatif.growing import Growth
-from kubesim.whatif.isolation import LEAD_IN, Progress, Trials, on_copy, settle
+from kubesim.whatif.growing import NodeAdditionSearch
+from kubesim.whatif.isolation import LEAD_IN, Progress, SimulationRunner, on_copy, run_until_idle
 from kubesim.whatif.needs import Supply
 from kubesim.whatif.offers import Offer
 from kubesim.whatif.pods import workload_of
 from kubesim.whatif.search import Search
-from kubesim.whatif.self_check import unexplained
+from kubesim.whatif.self_check import placement_warnings
 from kubesim.whatif.shapes import add_namespaces, read_manifest
-from kubesim.whatif.shrinking import Shrinkage
-from kubesim.whatif.spare import Spare, read_spare
+from kubesim.whatif.shrinking import NodeRemovalSearch
+from kubesim.whatif.spare import SpareCapacity, read_spare
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool, PoolSource, read_pools
 
 SIMULATIONS = 100
 SIMULATED_PODS_MAX = 500  # in a larger cluster, or with spare capacity, simulations only verify
-SEARCH_PODS = 10_000  # the Pods of all simulations that a search for a cheaper plan may make
+SEARCH_PODS = 10_000  # limits the total number of Pods over all simulations in the search for a cheaper plan
 DIGITS = 6
 
 
@@ -41,19 +44,19 @@ class Plan(Answer):
     """A plan that has been simulated. Costs are the prices of all nodes in the pools together.
 
     Attributes:
-        add: The nodes to add: ``pool``, ``zone``, ``count``, ``price`` of one, and what DaemonSets take of one as ``overhead``.
+        add: The nodes to add: ``pool``, ``zone``, ``count``, and per node the ``price`` and the DaemonSets' ``overhead``.
         remove: The nodes that can go: ``node``, ``pool`` and ``price``. A plan adds or removes, never both.
-        kept: Unless the plan adds nodes: why each of the others stays.
-        unplaceable: The workloads that do not run completely even so, each with the reason.
-        uncounted: The workloads that will need room and are not in the plan, each with the reason.
-        spare_lacking: What the pools cannot give of the spare capacity, each with the reason.
-        tied: The workloads that no spare capacity would let survive, each with the reason.
+        kept: Why each remaining node cannot be removed. Empty if the plan adds nodes.
+        unplaceable: The workloads that do not run completely even with the plan, each with the reason.
+        uncounted: The workloads that will need capacity but are not covered by the plan, each with the reason.
+        spare_lacking: The requested spare capacity that the pools cannot provide, with the reasons.
+        tied: The workloads that cannot survive the loss of their node or zone with any spare capacity, each with the reason.
         lost_data: The Pods on removed nodes that leave emptyDir or hostPath data behind.
         cost_before: The cost now.
         cost: The cost with the plan.
-        lower_bound: By resource totals, no plan in the same direction costs less.
-        exhaustive: Whether every cheaper plan in that direction was ruled out.
-        simulations: How many trials were run.
+        lower_bound: A bound from resource totals: no plan of the same kind (adding or removing) costs less.
+        exhaustive: Whether every cheaper plan of the same kind was ruled out.
+        simulations: How many simulations were run.
     """
 
     add: list[Object] = field(default_factory=list)
@@ -86,7 +89,7 @@ class Plan(Answer):
         return f"{change} {self.cost:g} (lower bound {self.lower_bound:g}).{rest} Found by a heuristic, verified by simulation; {quality}."
 
     def sections(self) -> Sequence[Section]:
-        """The nodes, and what they cannot run."""
+        """Return the tables of the nodes to add, remove and keep, and of what the plan does not achieve."""
         overheads = [", ".join(map(" ".join, each["overhead"].items())) for each in self.add]
         add = [(each["pool"], each["zone"], each["count"], f"{each['price']:g}", text) for each, text in zip(self.add, overheads)]
         return [
@@ -123,16 +126,18 @@ def plan(
     Raises:
         ValueError: The manifests, the pools or an option are invalid.
     """
-    known, manifest = read_pools(pools), read_manifest(*sources)
-    spare = read_spare(cluster, headroom, survive, any(pool.zones for pool in known))
-    memberships = {name_of(node): [pool.name for pool in known if pool.has(node)] for node in cluster.objects("nodes")}
-    for name, own in memberships.items():
-        if len(own) > 1:
-            raise ValueError(f"node {name} is in the pools {' and '.join(own)}; expected selectors that do not overlap")
-    answer = on_copy(cluster, lambda show: _Planner(cluster, known, spare, simulations, Trials(cluster, show)).plan(manifest), progress)
-    if outside := [name for name, own in memberships.items() if not own]:
-        answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {some(outside)}")
-    if spot := [pool.name for pool in known if pool.spot_price is not None]:
+    parsed_pools, manifest = read_pools(pools), read_manifest(*sources)
+    spare = read_spare(cluster, headroom, survive, any(pool.zones for pool in parsed_pools))
+    memberships = {name_of(node): [pool.name for pool in parsed_pools if pool.has(node)] for node in cluster.objects("nodes")}
+    for name, pool_names in memberships.items():
+        if len(pool_names) > 1:
+            raise ValueError(f"node {name} is in the pools {' and '.join(pool_names)}; expected selectors that do not overlap")
+    answer = on_copy(
+        cluster, lambda show: _Planner(cluster, parsed_pools, spare, simulations, SimulationRunner(cluster, show)).plan(manifest), progress
+    )
+    if unpooled := [name for name, pool_names in memberships.items() if not pool_names]:
+        answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {some(unpooled)}")
+    if spot := [pool.name for pool in parsed_pools if pool.spot_price is not None]:
         answer.warnings.append(f"spot_price has no effect on a plan, which counts spot nodes at their pool's price too: {some(spot)}")
     return answer
 
@@ -140,69 +145,69 @@ def plan(
 class _Planner:
     """Makes a plan on a copy of the cluster."""
 
-    def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: Spare, simulations: int, trials: Trials) -> None:
-        self._cluster, self._pools, self._spare, self._simulations, self._trials = cluster, pools, spare, simulations, trials
+    def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: SpareCapacity, simulations: int, runner: SimulationRunner) -> None:
+        self._cluster, self._pools, self._spare, self._simulations, self._runner = cluster, pools, spare, simulations, runner
         cost = round(sum(pool.price for pool in pools for node in cluster.objects("nodes") if pool.has(node)), DIGITS)
         self._answer = Plan(unplaceable={}, cost_before=cost, cost=cost, lower_bound=cost, exhaustive=False, simulations=0)
 
     def plan(self, manifest: Manifest) -> Plan:
-        cluster, answer, others = self._cluster, self._answer, competing(self._cluster)
+        cluster, answer, involved_keys = self._cluster, self._answer, competing_pod_keys(self._cluster)
         demand = as_simulated(cluster, manifest, is_applied=True)
         add_namespaces(cluster, demand.manifest)
-        pods = self._add(demand)
-        others += sorted({namespace_of(pod) for pod in pods})
+        pods = self._plan_additions(demand)
+        involved_keys += sorted({namespace_of(pod) for pod in pods})
         answer.uncounted = demand.uncounted | waiting_demand(cluster)
         answer.warnings += Demand(manifest, answer.uncounted, demand.rewritten).warnings
-        if not answer.add and (reason := self._why_none_goes(demand)):
+        if not answer.add and (reason := self._why_no_removals(demand)):
             answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
         elif not answer.add:
-            pods += self._remove()
-        if self._spare != Spare():
+            pods += self._plan_removals()
+        if self._spare != SpareCapacity():
             self._check_spare()
-        others += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in cluster.objects(resource))
-        add_warnings(answer, cluster, pods, ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume"), others)
-        answer.simulations = self._trials.count
+        involved_keys += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in cluster.objects(resource))
+        add_warnings(answer, cluster, pods, ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume"), involved_keys)
+        answer.simulations = self._runner.count
         return answer
 
-    def _why_none_goes(self, demand: Demand) -> str:
+    def _why_no_removals(self, demand: Demand) -> str:
         if demand.uncounted:
             return "the manifests have demand that is not counted"
-        is_short = self._spare != Spare() and self._spare.unmet(self._cluster)[0]
-        return "spare capacity is lacking already" if is_short else ""
+        lacks_spare = self._spare != SpareCapacity() and self._spare.unmet(self._cluster)[0]
+        return "spare capacity is lacking already" if lacks_spare else ""
 
-    def _budget(self, pod_count: int) -> int:
-        is_cheap = pod_count <= SIMULATED_PODS_MAX and self._spare == Spare()
+    def _simulation_budget(self, pod_count: int) -> int:
+        is_cheap = pod_count <= SIMULATED_PODS_MAX and self._spare == SpareCapacity()
         return min(self._simulations, SEARCH_PODS // max(pod_count, 1)) if is_cheap else 0
 
-    def _add(self, demand: Demand) -> list[Object]:
+    def _plan_additions(self, demand: Demand) -> list[Object]:
         """Add the nodes and apply the manifests; return the new Pods."""
-        growth = Growth(self._cluster, demand.manifest, self._pools, self._spare, self._trials)
-        search = growth.search(self._budget)
+        growth = NodeAdditionSearch(self._cluster, demand.manifest, self._pools, self._spare, self._runner)
+        search = growth.search(self._simulation_budget)
         self._answer.unplaceable = growth.outcome(search.best).reasons
         if any(search.best):
-            self._answer.add = [_addition(*each) for each in zip(growth.offers, growth.supplies, search.best) if each[2]]
-            self._take_costs(search, self._answer.cost_before)
+            self._answer.add = [_addition_row(*each) for each in zip(growth.offers, growth.supplies, search.best) if each[2]]
+            self._record_costs(search, self._answer.cost_before)
         growth.apply(search.best)
         return growth.new_pods()
 
-    def _remove(self) -> list[Object]:
+    def _plan_removals(self) -> list[Object]:
         """Find the nodes that can go; return the Pods that the answer depends on."""
         cluster, answer = self._cluster, self._answer
-        shrinkage = Shrinkage(cluster, self._pools, self._spare, self._trials)
-        pods, candidates = [pod for own in shrinkage.movable.values() for pod in own], shrinkage.candidates
-        search = shrinkage.search(self._budget(len(pods)))
+        shrinkage = NodeRemovalSearch(cluster, self._pools, self._spare, self._runner)
+        pods, candidates = [pod for node_pods in shrinkage.movable.values() for pod in node_pods], shrinkage.candidates
+        search = shrinkage.search(self._simulation_budget(len(pods)))
         names = shrinkage.removed(search.best)
         answer.remove = [{"node": name, "pool": candidates[name].name, "price": candidates[name].price} for name in names]
         answer.kept = shrinkage.reasons(set(names))
-        self._take_costs(search, answer.cost_before - sum(pool.price for pool in candidates.values()))
+        self._record_costs(search, answer.cost_before - sum(pool.price for pool in candidates.values()))
         if leaving := [pod for name in names for pod in shrinkage.movable[name] if local_volume(pod)]:
             answer.lost_data = list(map(key_of, leaving))
             workloads = sorted({workload_of(cluster, pod) for pod in leaving})
             answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {some(workloads)}")
-        answer.warnings += unexplained(cluster, pods)
+        answer.warnings += placement_warnings(cluster, pods)
         return pods
 
-    def _take_costs(self, search: Search, base: float) -> None:
+    def _record_costs(self, search: Search, base: float) -> None:
         answer = self._answer
         answer.cost, answer.lower_bound = round(base + search.cost(search.best), DIGITS), round(base + search.lower_bound, DIGITS)
         answer.exhaustive = search.exhaustive
@@ -216,13 +221,13 @@ class _Planner:
             drain_patiently(cluster, names)
             for name in names:
                 cluster.remove_node(name)
-            settle(cluster, LEAD_IN)
+            run_until_idle(cluster, LEAD_IN)
         answer.spare_lacking, answer.tied = self._spare.unmet(cluster)
         if answer.tied:
             answer.warnings.append(f"no spare capacity lets workloads survive the loss of their {self._spare.survive}: {some(answer.tied)}")
 
 
-def _addition(offer: Offer, supply: Supply, count: int) -> Object:
+def _addition_row(offer: Offer, supply: Supply, count: int) -> Object:
     taken = Counter(node_amounts(supply.node["status"]["allocatable"])) - supply.free
     memory = quantity.from_value(taken["memory"], quantity.BINARY)
     overhead = {"cpu": quantity.from_milli(taken["cpu"]), "memory": memory, "pods": str(taken["pods"])}

@@ -37,12 +37,12 @@ def pods_on(cluster: Cluster, nodes: Iterable[str]) -> list[Object]:
 
 
 def is_replaceable(pod: Object) -> bool:
-    """Whether nothing is lost if a Pod is evicted: it has a controller, and is not a run that would start over."""
+    """Whether evicting a Pod loses no work: it has a controller, and is not a run-to-completion Pod that would start over."""
     return controller_of(pod) is not None and pod["spec"].get("restartPolicy", "Always") == "Always"
 
 
 def workload_of(cluster: Cluster, obj: Object) -> str:
-    """``namespace/Kind/name`` of the controller of a Pod, past its ReplicaSet or Job; of the Pod itself if it has none."""
+    """Return ``namespace/Kind/name`` of a Pod's workload, following owners through ReplicaSets and Jobs. A bare Pod is its own."""
     namespace, kind, name = namespace_of(obj), obj["kind"], name_of(obj)
     for _ in range(OWNERS_MAX):
         owner = controller_of(obj) if kind in ("Pod", "ReplicaSet", "Job") else None
@@ -66,7 +66,7 @@ def without_preemption(message: str) -> str:
 
 
 def demand_of(pods: Iterable[Object]) -> Counter[str]:
-    """What Pods request together: CPU in millicores, the rest in units, and ``pods``."""
+    """Return the total requests of Pods: CPU in millicores, other resources in their base units, and the Pod count as ``pods``."""
     total: Counter[str] = Counter()
     for pod in pods:
         total.update(pod_requests(held_spec(pod)))

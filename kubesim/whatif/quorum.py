@@ -14,12 +14,14 @@ ETCD_ROLE = "node-role.kubernetes.io/etcd"
 def stops_control_plane(cluster: Cluster, lost: Collection[str]) -> bool:
     """Whether etcd loses its quorum, or the last control plane node is lost. etcd members are found by role or static Pod."""
     nodes = [node for node in cluster.objects("nodes") if is_control_plane(node)]
-    masters = set(map(name_of, nodes))
-    if masters.isdisjoint(lost):
+    control_plane_names = set(map(name_of, nodes))
+    if control_plane_names.isdisjoint(lost):
         return False
-    members = {name_of(node) for node in nodes if labels_of(node).get(ETCD_ROLE, "false") != "false"}
-    static = (pod for pod in cluster.objects("pods") if (controller_of(pod) or {}).get("kind") == "Node")
-    members |= {node_of(pod) for pod in static if name_of(pod) == f"etcd-{node_of(pod)}"}
-    left = {name_of(node) for node in nodes if not is_down(node)}.difference(lost)
-    servers = {name_of(node) for node in nodes if is_control_plane(with_labels(node, {ETCD_ROLE: "false"}))}
-    return (bool(servers) and servers.isdisjoint(left)) or (bool(members) and 2 * len(members & left) <= len(members))
+    etcd_members = {name_of(node) for node in nodes if labels_of(node).get(ETCD_ROLE, "false") != "false"}
+    static_pods = (pod for pod in cluster.objects("pods") if (controller_of(pod) or {}).get("kind") == "Node")
+    etcd_members |= {node_of(pod) for pod in static_pods if name_of(pod) == f"etcd-{node_of(pod)}"}
+    survivors = {name_of(node) for node in nodes if not is_down(node)}.difference(lost)
+    api_servers = {name_of(node) for node in nodes if is_control_plane(with_labels(node, {ETCD_ROLE: "false"}))}
+    loses_api_servers = bool(api_servers) and api_servers.isdisjoint(survivors)
+    loses_quorum = bool(etcd_members) and 2 * len(etcd_members & survivors) <= len(etcd_members)
+    return loses_api_servers or loses_quorum

@@ -1,4 +1,7 @@
-"""Check the model against the dump: the scheduler's filters must accept each running Pod on its current node."""
+"""Check the simulated scheduler against a cluster dump: its filters should accept each running Pod on its current node.
+
+A rejection means that a what-if answer may be wrong about that Pod's replacement, so it becomes a warning.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -14,11 +17,11 @@ from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.whatif.pods import has_scheduler, is_active, node_of
 
-WARNED_ON_LOADING = ("NodeAffinity", "TaintToleration")
+WARNED_ON_LOADING = ("NodeAffinity", "TaintToleration")  # rejections by these plugins are already reported when the dump is loaded
 
 
-def unexplained(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
-    """A warning for each reason for which the filters reject some of these Pods on their own node."""
+def placement_warnings(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
+    """Return one warning for each reason why the filters reject some of these Pods on the node where they run."""
     if cluster.config.snapshot is None:
         return []
     nodes = {key_of(node) for node in cluster.objects("nodes") if is_true(node, "Ready") and not node["spec"].get("unschedulable")}
@@ -36,14 +39,14 @@ def _rejection(engine: SchedulingEngine, pod: Object) -> str:
 
     The Pod is pinned there by node affinity, so only that node is filtered, and topology skew caused by later Pods does not count.
     """
-    known, node = engine.cache.get(uid_of(pod)), node_of(pod)
-    if known is None:
+    cached, node = engine.cache.get(uid_of(pod)), node_of(pod)
+    if cached is None:
         return ""
     pinned = with_field(pod, ("spec", "affinity"), {**(value_at(pod, "spec.affinity") or {}), **pinned_to(node)})
     info = engine.memo.info({**pinned, "spec": {key: value for key, value in pinned["spec"].items() if key != "nodeName"}})
-    with engine.table.trial(known.row):
-        engine.table.remove_pod(known)
+    with engine.table.trial(cached.row):
+        engine.table.remove_pod(cached)
         if engine.frameworks[info.facts.scheduler_name].only_row(info) >= 0:
             return ""
-    own = [(plugin, rejection) for name, plugin, rejection in engine.explanation(pinned).rejected() if name == node]
-    return ", ".join(reason for plugin, rejection in own if plugin not in WARNED_ON_LOADING for reason in rejection.reasons)
+    rejections = [(plugin, rejection) for name, plugin, rejection in engine.explanation(pinned).rejected() if name == node]
+    return ", ".join(reason for plugin, rejection in rejections if plugin not in WARNED_ON_LOADING for reason in rejection.reasons)

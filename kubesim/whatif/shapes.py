@@ -19,7 +19,7 @@ from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.manifests import Item, Manifest
 from kubesim.workload.sources import load, missing_namespaces
 
-COUNTED = frozenset((
+COUNTABLE_KINDS = frozenset((
     ("v1", "Pod"), ("v1", "ReplicationController"), ("apps/v1", "Deployment"), ("apps/v1", "ReplicaSet"), ("apps/v1", "StatefulSet"),
     ("batch/v1", "Job"), ("batch/v1", "CronJob"),
 ))  # fmt: skip
@@ -27,8 +27,8 @@ COUNTED = frozenset((
 PROBE_OWNER = {"apiVersion": "kubesim.dev/v1", "kind": "CapacityProbe", "name": "probe", "uid": "capacity-probe", "controller": True}
 
 
-class Shape(NamedTuple):
-    """A workload as a Pod to copy, with the number of its replicas and the templates of their claims."""
+class WorkloadTemplate(NamedTuple):
+    """What ``capacity`` needs to copy a workload: a sample Pod, the number of replicas, and the volume claim templates."""
 
     workload: str
     pod: Object
@@ -42,32 +42,32 @@ def read_manifest(*sources: Source) -> Manifest:
 
 
 def add_namespaces(cluster: Cluster, manifest: Manifest) -> None:
-    """Create the namespaces that a manifest uses and the cluster lacks: a partial dump has no empty ones."""
+    """Create the namespaces that a manifest uses and the cluster lacks. A partial cluster dump omits empty namespaces."""
     for namespace in cluster.apply(missing_namespaces(manifest, cluster.objects("namespaces"))):
         cluster.warnings.append(Problem(manifest.source, f"the namespace {namespace['metadata']['name']} does not exist, and is created"))
 
 
-def prepare_shapes(cluster: Cluster, manifest: Manifest) -> list[Shape]:
-    """Apply what the workloads of a manifest may need, and return their shapes. Raises ManifestError."""
-    workloads = [_declared(item) for item in manifest.items if _type_of(item) in COUNTED]
+def prepare_templates(cluster: Cluster, manifest: Manifest) -> list[WorkloadTemplate]:
+    """Apply the objects of a manifest that are not workloads, and return a template for each workload. Raises ManifestError."""
+    workloads = [_without_server_fields(item) for item in manifest.items if _type_of(item) in COUNTABLE_KINDS]
     if not workloads:
-        raise refusal(manifest.source, f"has nothing to count; expected one of {', '.join(sorted(kind for _, kind in COUNTED))}")
+        raise refusal(manifest.source, f"has nothing to count; expected one of {', '.join(sorted(kind for _, kind in COUNTABLE_KINDS))}")
     add_namespaces(cluster, manifest)
-    cluster.apply(replace(manifest, items=tuple(item for item in manifest.items if _type_of(item) not in COUNTED)))
-    return list(map(_shape, Decoder(cluster.apiserver, workloads).decode(range(len(workloads)), cluster.warnings)))
+    cluster.apply(replace(manifest, items=tuple(item for item in manifest.items if _type_of(item) not in COUNTABLE_KINDS)))
+    return list(map(_workload_template, Decoder(cluster.apiserver, workloads).decode(range(len(workloads)), cluster.warnings)))
 
 
 def _type_of(item: Item) -> tuple[str, str]:
     return item.object["apiVersion"], item.object["kind"]
 
 
-def _declared(item: Item) -> Item:
+def _without_server_fields(item: Item) -> Item:
     """Return an exported object without its server-assigned identity and its node."""
     obj = without(item.object, "spec", ("nodeName",)) if "uid" in item.object["metadata"] else item.object
     return item.with_object(without(obj, "metadata", {*SERVER_FIELDS, "ownerReferences"}))
 
 
-def _shape(decoded: Decoded) -> Shape:
+def _workload_template(decoded: Decoded) -> WorkloadTemplate:
     obj, (_, namespace, name) = decoded.object, decoded.key
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
@@ -78,4 +78,4 @@ def _shape(decoded: Decoded) -> Shape:
         pod = with_field(pod, ("spec", "affinity", "nodeAffinity"), pinned_to(node)["nodeAffinity"])
     replicas = spec.get("replicas", spec.get("parallelism", 1))
     replicas = max(min(replicas, spec.get("completions", replicas)), 1)
-    return Shape(f"{namespace}/{obj['kind']}/{name}", pod, replicas, spec.get("volumeClaimTemplates", ()))
+    return WorkloadTemplate(f"{namespace}/{obj['kind']}/{name}", pod, replicas, spec.get("volumeClaimTemplates", ()))

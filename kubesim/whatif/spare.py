@@ -1,4 +1,7 @@
-"""Spare capacity that a plan must keep: a share of CPU and memory, and room for the Pods of a lost node or zone."""
+"""The spare capacity that ``whatif.plan`` must keep: a share of CPU and memory, and capacity for the Pods of a lost node or zone.
+
+A shortage is either predicted with a ``Forecast`` (the scheduling engine alone), or simulated on a copy of the cluster.
+"""
 
 from collections import Counter, defaultdict
 from dataclasses import dataclass
@@ -13,8 +16,8 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
 from kubesim.whatif.drains import PATIENCE_NS
 from kubesim.whatif.forecast import Forecast, Stuck
-from kubesim.whatif.impact import Observer
-from kubesim.whatif.isolation import settle
+from kubesim.whatif.impact import ImpactTracker
+from kubesim.whatif.isolation import run_until_idle
 from kubesim.whatif.pods import workload_of
 
 LOSSES_MAX = 6  # node or zone failures to simulate, the hardest first; the others are predicted
@@ -37,37 +40,42 @@ class Shortage(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Spare:
-    """``headroom`` is the share that stays unrequested; ``survive`` is "node", "zone" or None."""
+class SpareCapacity:
+    """The spare capacity that the user asked for.
+
+    ``headroom`` is the share of CPU and memory that must stay unrequested. ``survive`` is "node" or "zone" if the Pods of any single lost
+    node or zone must fit elsewhere.
+    """
 
     headroom: float = 0
     survive: str | None = None
 
     def predicted(self, forecast: Forecast) -> Shortage:
-        """The shortage of a forecast."""
-        stranded = sum(len(_stranded(forecast, nodes)) for nodes in self.losses(forecast).values())
-        return Shortage(sum(lack for lack, _ in self._lacks(forecast).values()), stranded)
+        """Return the shortage that a forecast predicts."""
+        unplaceable_count = sum(len(_unplaceable_without(forecast, nodes)) for nodes in self.losses(forecast).values())
+        return Shortage(sum(deficit for deficit, _ in self._missing_headroom(forecast).values()), unplaceable_count)
 
     def simulated(self, cluster: Cluster) -> Shortage:
-        """The shortage of a cluster, with the hardest losses simulated."""
+        """Return the shortage of a cluster. The ``LOSSES_MAX`` hardest failures are simulated, and the others are predicted."""
         if not (self.headroom or self.survive):
             return Shortage()
         forecast = Forecast(cluster)
         losses = self.losses(forecast)
-        counts = {name: len(_stranded(forecast, nodes)) for name, nodes in losses.items()}
-        hardest = sorted(losses, key=lambda name: (-counts[name], -_used(forecast, losses[name])[CPU]))
+        counts = {name: len(_unplaceable_without(forecast, nodes)) for name, nodes in losses.items()}
+        hardest = sorted(losses, key=lambda name: (-counts[name], -_requested_on(forecast, losses[name])[CPU]))
         counts |= {name: cluster.branch(partial(_pending_without, nodes=losses[name])) for name in hardest[:LOSSES_MAX]}
-        return Shortage(sum(lack for lack, _ in self._lacks(forecast).values()), sum(counts.values()))
+        return Shortage(sum(deficit for deficit, _ in self._missing_headroom(forecast).values()), sum(counts.values()))
 
     def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
-        """Return the reasons for what lacks capacity, and for the workloads that more capacity would not help."""
+        """Return two dicts of reasons: for the resources and workloads that lack capacity, and for workloads that more would not help."""
         forecast, tied = Forecast(cluster), dict[str, str]()
-        lacking = {name: text for name, (_, text) in self._lacks(forecast).items()}
+        lacking = {name: text for name, (_, text) in self._missing_headroom(forecast).items()}
         for name, nodes in self.losses(forecast).items():
-            for pod, message in _stranded(forecast, nodes):
+            for pod, message in _unplaceable_without(forecast, nodes):
                 workload = workload_of(cluster, pod)
                 if workload not in tied and workload not in lacking:
-                    (tied if _is_tied(forecast, nodes, pod) else lacking)[workload] = f"after the loss of {self.survive} {name}: {message}"
+                    reasons = tied if _is_tied(forecast, nodes, pod) else lacking
+                    reasons[workload] = f"after the loss of {self.survive} {name}: {message}"
         return lacking, tied
 
     def losses(self, forecast: Forecast) -> dict[str, list[str]]:
@@ -77,23 +85,26 @@ class Spare:
             groups[name if self.survive == "node" else zone_of(node)].append(name)
         return {name: nodes for name, nodes in groups.items() if name}
 
-    def _lacks(self, forecast: Forecast) -> dict[str, tuple[float, str]]:
-        """Return the missing headroom by resource and set of taints. Differently tainted nodes serve different Pods."""
-        groups, lacks = defaultdict(list), {}
+    def _missing_headroom(self, forecast: Forecast) -> dict[str, tuple[float, str]]:
+        """Return (missing headroom in ``UNITS``, message) for each resource and set of taints.
+
+        Nodes with different taints are checked separately, because they serve different Pods.
+        """
+        groups, missing = defaultdict(list), {}
         for name, node in forecast.nodes.items() if self.headroom else ():
             taints = ", ".join(sorted(each["key"] for each in lasting_taints(node) if each["effect"] != "PreferNoSchedule"))
             if is_true(node, "Ready") and not node["spec"].get("unschedulable") and not (taints and is_control_plane(node)):
                 groups[f"nodes with the taint {taints}" if taints else "nodes without taints"].append(name)
         for group, names in groups.items():
-            used = _used(forecast, names)
+            used = _requested_on(forecast, names)
             for resource, unit in UNITS.items() if any(map(forecast.movable, names)) else ():
                 total = sum(node_amounts(forecast.node(name)["status"]["allocatable"]).get(resource, 0) for name in names)
-                if total and (lack := used[resource] - (1 - self.headroom) * total) > EPSILON * total:
-                    lacks[f"{resource} of {group}"] = lack / unit, f"{1 - used[resource] / total:.1%} is free, not {self.headroom:.0%}"
-        return lacks
+                if total and (deficit := used[resource] - (1 - self.headroom) * total) > EPSILON * total:
+                    missing[f"{resource} of {group}"] = deficit / unit, f"{1 - used[resource] / total:.1%} is free, not {self.headroom:.0%}"
+        return missing
 
 
-def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has_zones: bool) -> Spare:
+def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has_zones: bool) -> SpareCapacity:
     """Check the options of a plan. Raises ValueError."""
     text = str(headroom).strip()
     try:
@@ -107,15 +118,15 @@ def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has
         raise ValueError(f'survive is {survive!r}; expected "node" or "zone"')
     if survive == "zone" and not has_zones and not any(map(zone_of, cluster.objects("nodes"))):
         raise ValueError(f"no node has the label {ZONE} and no pool has zones, so there is no zone to lose")
-    return Spare(share, survive)
+    return SpareCapacity(share, survive)
 
 
-def _used(forecast: Forecast, nodes: list[str]) -> Counter[str]:
+def _requested_on(forecast: Forecast, nodes: list[str]) -> Counter[str]:
     requests = [info.facts.requests.real for name in nodes for info in forecast.pods(name)]
     return Counter({resource: sum(each.get(resource, 0) for each in requests) for resource in UNITS})
 
 
-def _stranded(forecast: Forecast, nodes: list[str]) -> Stuck:
+def _unplaceable_without(forecast: Forecast, nodes: list[str]) -> Stuck:
     with forecast.trial():
         return forecast.place(filter(controller_of, forecast.remove_nodes(nodes)))
 
@@ -130,9 +141,9 @@ def _is_tied(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
 
 def _pending_without(cluster: Cluster, nodes: list[str]) -> int:
     """Delete nodes, as a cloud provider would, and count the Pods left pending. Deletion frees volumes and Pod names."""
-    observer = Observer(cluster)
+    observer = ImpactTracker(cluster)
     for name in nodes:
         cluster.remove_node(name)
-    cluster.run_for("2m")  # until the Pods are collected
-    settle(cluster, PATIENCE_NS)
+    cluster.run_for("2m")  # until the Pod garbage collector has deleted the nodes' Pods
+    run_until_idle(cluster, PATIENCE_NS)
     return sum(observer.impact().pending.values())
