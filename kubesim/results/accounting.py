@@ -1,4 +1,4 @@
-"""The table of what a replay has read, replayed and left out."""
+"""Build the ``accounting`` table of a trace replay, which shows how much of the input was read, left out and replayed."""
 
 from kubesim.results.table import Table
 from kubesim.workload.traces.trace import Trace
@@ -8,7 +8,7 @@ DIGITS = 6
 
 
 def accounting(trace: Trace, arrived_count: int) -> Table:
-    """Return a row for the whole input, one for each reason to leave some of it out, and one for the jobs that have arrived."""
+    """Return one row for the whole input, one for each reason why jobs were left out, and one for the ``arrived_count`` replayed jobs."""
     work = trace.work()
     late = work.tally("jobs that arrive after the end of the run", slice(arrived_count, None))
     parts = [(READ, trace.read or work.tally(""))]

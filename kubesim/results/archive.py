@@ -1,4 +1,7 @@
-"""The tables of a run in one file, with their exact types: a ZIP file of numpy arrays, and of JSON for everything else."""
+"""Save and load the tables of a run with their exact types, for ``Results.save`` and ``Results.load``.
+
+The file is a ZIP archive with one ``.npy`` member per array column, and a JSON index that contains everything else.
+"""
 
 import zipfile
 from collections.abc import Mapping
@@ -11,7 +14,8 @@ import orjson
 from kubesim.results.columns import Coded, Column
 from kubesim.results.table import Table
 
-INDEX = "index.json"  # by table and column: {"list": values}, {"array": member} or {"array": member, "values": what its codes stand for}
+# By table and column: {"list": values}, {"array": member name}, or {"array": member name, "values": values} for a ``Coded`` column.
+INDEX = "index.json"
 
 
 def write(path: Path, tables: Mapping[str, Table]) -> None:
@@ -26,7 +30,7 @@ def write(path: Path, tables: Mapping[str, Table]) -> None:
 
 
 def _member(archive: zipfile.ZipFile, name: str) -> IO[bytes]:
-    return archive.open(name, "w", force_zip64=True)  # dated 1980, unlike writestr
+    return archive.open(name, "w", force_zip64=True)  # unlike writestr, this uses a fixed date, so the bytes are reproducible
 
 
 def _write_column(archive: zipfile.ZipFile, member: str, column: Column) -> dict[str, Any]:

@@ -1,5 +1,6 @@
-"""What a replay without a cluster reports: an attempt is one Pod object, from its creation to its end.
+"""The raw output of a direct replay, which runs a trace through the scheduler without an API server or kubelets.
 
+An attempt is one Pod object from its creation to its end. A Pod of the trace that is preempted and created again has several attempts.
 Dimension key: A attempts, in order of creation.
 """
 
@@ -17,7 +18,7 @@ SUSPENDED = "Suspended"
 
 
 class State(IntEnum):
-    """Where an attempt stands at the end of a run."""
+    """The state of an attempt at the end of the run."""
 
     UNSCHEDULED = 0  # the scheduler has not tried it yet
     UNSCHEDULABLE = 1
@@ -56,15 +57,15 @@ STATES = {
 
 
 class Attempts(NamedTuple):
-    """Times count from the trace's time 0, and are ``NEVER`` if they were not reached."""
+    """All attempts, as parallel arrays. Times count from the start of the trace, and are ``NEVER`` for events that did not happen."""
 
     pod_A: Any  # the index of its Pod in the trace
     created_ns_A: Any
     bound_ns_A: Any
     ready_ns_A: Any
     ended_ns_A: Any
-    node_A: Any  # -1: none
+    node_A: Any  # the index of its node, or -1
     state_A: Any
     wait_reason_A: Any  # an index into wait_reasons
-    wait_reasons: Sequence[str]  # as ``cause`` gives them
+    wait_reasons: Sequence[str]  # the scheduler's messages, shortened by ``cause``
     shared_gpu_A: Any = None  # the index of the GPU that it has a share of, or -1

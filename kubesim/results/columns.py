@@ -1,4 +1,4 @@
-"""The forms in which a table holds a column, and how each becomes a list, an array or CSV cells."""
+"""The three representations of a ``Table`` column (a list, a numpy array or ``Coded``), conversions between them, and CSV encoding."""
 
 import json
 from collections.abc import Callable, Iterable, Sequence
@@ -14,7 +14,7 @@ FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
 
 
 class Coded(NamedTuple):
-    """Text as indices into ``values``; -1 is a missing value."""
+    """A dictionary-encoded column: ``codes`` is an array of indices into ``values``, with -1 for a missing value."""
 
     codes: Any
     values: Sequence[Any]
@@ -28,12 +28,12 @@ class Coded(NamedTuple):
 
     def decoded(self) -> Any:
         """Return an array of objects."""
-        if 8 * len(self.codes) < len(self.values):
+        if 8 * len(self.codes) < len(self.values):  # with few rows, avoid converting all the values
             return objects([None if code < 0 else self.values[code] for code in self.codes.tolist()])
         return objects([*self.values, None])[self.codes]
 
     def where(self, test: Callable[[Any], object]) -> Any:
-        """Return whether each value is present and passes a test."""
+        """Return a bool array that is True for each row whose value is present and passes ``test``."""
         return np.array([*(bool(test(value)) for value in self.values), False])[self.codes]
 
 
@@ -41,12 +41,12 @@ Column = list[Any] | np.ndarray | Coded  # NaN is a missing value in an array of
 
 
 def objects(values: Sequence[Any]) -> Any:
-    """Return an array that holds the values as they are."""
+    """Return a one-dimensional array of dtype object with these values."""
     return np.fromiter(values, object, len(values))
 
 
 def as_list(column: Column) -> list[Any]:
-    """Return plain values, with None for a missing one."""
+    """Return a column as a list of Python values, with None for a missing value."""
     if isinstance(column, Coded):
         return as_list(column.decoded())
     if not isinstance(column, np.ndarray):
@@ -58,7 +58,7 @@ def as_list(column: Column) -> list[Any]:
 
 
 def as_array(column: Column) -> Any:
-    """Return numbers or flags as such, with NaN for a missing number, and anything else as objects."""
+    """Return a column as an array: numeric or bool if possible, with NaN for a missing number, and otherwise of dtype object."""
     if isinstance(column, Coded):
         return column.decoded()
     if isinstance(column, np.ndarray):
@@ -75,7 +75,7 @@ def part(column: Column, rows: Any) -> Column:
 
 
 def csv_column(column: Column) -> Column:
-    """Return the column with its text quoted, so that ``csv_cells`` can take it in parts."""
+    """Prepare a column for CSV output: encode its non-numeric values once, so that ``csv_cells`` can process it in slices."""
     if isinstance(column, np.ndarray) and column.dtype.kind in "if":
         return column
     if isinstance(column, np.ndarray) and column.dtype.kind == "b":
@@ -86,7 +86,7 @@ def csv_column(column: Column) -> Column:
 
 
 def csv_cells(column: Column) -> list[bytes]:
-    """Return the cells of a part of a ``csv_column``."""
+    """Return the encoded cells of a slice of the result of ``csv_column``."""
     if isinstance(column, np.ndarray) and column.dtype.kind in "if":
         return orjson.dumps(np.ascontiguousarray(column), option=orjson.OPT_SERIALIZE_NUMPY)[1:-1].replace(b"null", b"").split(b",")
     return as_list(column)
@@ -96,20 +96,23 @@ def csv_cell(value: Any) -> bytes:
     """Return one cell. Text that a spreadsheet would run as a formula gets a leading apostrophe."""
     if isinstance(value, str):
         text = f"'{value}" if value.lstrip(" ").startswith(FORMULA_STARTS) else value
+    elif value is None:
+        text = ""
     else:
-        text = "" if value is None else json.dumps(value) if isinstance(value, list | dict) else str(value)
+        text = json.dumps(value) if isinstance(value, list | dict) else str(value)
     if "," in text or '"' in text or "\n" in text or "\r" in text:
         text = '"' + text.replace('"', '""') + '"'
     return text.encode()
 
 
 def seconds(times_ns: Any, since_ns: Any = 0) -> Any:
-    """Return times as seconds since another, with NaN for ``NEVER``."""
+    """Convert times in nanoseconds to seconds after ``since_ns``, with NaN for ``NEVER``."""
     return np.where(times_ns == NEVER, np.nan, (times_ns - since_ns) / 1e9)
 
 
 def in_units(resource: str, amounts: Any) -> Any:
-    """Return cpu in cores and gpu in devices, and any other resource as it is."""
+    """Convert cpu and gpu from thousandths to cores and devices. Return any other resource unchanged."""
     if resource not in (CPU, "gpu"):
         return amounts
+    # A broadcast constant has zero strides. Keep it broadcast, to save memory.
     return amounts / 1000 if any(amounts.strides) else np.broadcast_to(amounts[:1] / 1000, len(amounts))

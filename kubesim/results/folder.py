@@ -1,4 +1,7 @@
-"""An output folder. Its manifest says what it holds and in which format version, and protects it from other studies."""
+"""Create and read the output folder of a run or a study.
+
+The folder's manifest, ``kubesim.json``, records the kind of output and its format version. A folder that is in use is never overwritten.
+"""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -12,7 +15,7 @@ from kubesim.version import VERSION
 
 MANIFEST = "kubesim.json"
 FORMAT_VERSION = 1
-FORMAT_VERSIONS = {"run": 2}  # of the kinds that have moved on
+FORMAT_VERSIONS = {"run": 2}  # the kinds of output whose version differs from FORMAT_VERSION
 TABLE_FORMATS = ("csv", "parquet")
 
 
@@ -36,13 +39,16 @@ def check_format(table_format: str) -> None:
 
 @contextmanager
 def creating(folder: Path, kind: str, **fields: Any) -> Iterator[Path]:
-    """Yield a place for the files of an unused folder. They and its manifest appear in it only when all are written."""
+    """Yield a staging directory for the files of ``folder``, which must be new or empty.
+
+    The files and the manifest, which includes ``fields``, appear in ``folder`` only when all are written.
+    """
     check_unused(folder)
     manifest = {"kind": kind, "format_version": FORMAT_VERSIONS.get(kind, FORMAT_VERSION), "kubesim_version": VERSION, **fields}
     with filling(folder, MANIFEST) as staging:
         yield staging
         write_file(staging / MANIFEST, json.dumps(manifest, indent=2).encode() + b"\n")
-        check_unused(folder)  # another run may have been quicker
+        check_unused(folder)  # another process may have filled the folder meanwhile
 
 
 def create(folder: Path, kind: str, **fields: Any) -> None:
@@ -67,6 +73,6 @@ def read_manifest(folder: Path, kind: str) -> dict[str, Any]:
 
 
 def write_tables(folder: Path, tables: Mapping[str, Table], table_format: str) -> None:
-    """Write each table to a file of its name."""
+    """Write each table to ``<name>.csv`` or ``<name>.parquet``."""
     for name, table in tables.items():
         (table.to_csv if table_format == "csv" else table.to_parquet)(folder / f"{name}.{table_format}")

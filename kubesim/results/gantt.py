@@ -1,6 +1,6 @@
-"""The report's Gantt chart of a replay. A large run shows some of its nodes, during the time around its longest queue.
+"""The Gantt chart in the report of a trace replay, which shows the jobs on each node over time.
 
-Dimension key: A attempts.
+For a large run it shows only some nodes, and only the period around the longest queue. Dimension key: A attempts (Pod objects).
 """
 
 from bisect import insort
@@ -19,8 +19,8 @@ NODES_MAX = 256
 RUNNING_MAX = 500  # Pods at one time on the nodes that are shown
 ATTEMPTS_MAX = 12_000
 BOXES_MAX = 1_500
-SLIVER = 1e-6  # of a node
-Band = tuple[float, float]  # from and to, as fractions of a node
+EPSILON = 1e-6  # a negligible fraction of a node
+Band = tuple[float, float]  # the bottom and the top of a box, as fractions of the node's height
 
 
 def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
@@ -40,30 +40,30 @@ def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
     peak = float(series.array("time")[series.array("pending_pods").argmax()])
     count = ATTEMPTS_MAX
     while True:
-        part, start, stop = _stretch(attempts, bound_A, ended_A, peak, count)
-        boxes = _boxes(table.take(part), names, sizes, start, stop)
+        shown_attempts, start, stop = _time_window(attempts, bound_A, ended_A, peak, count)
+        boxes = _boxes(table.take(shown_attempts), names, sizes, start, stop)
         if len(boxes) <= BOXES_MAX or count <= BOXES_MAX // 4:
             break
         count //= 2
     used = int(np.count_nonzero(nodes.array("pods")))
     notes = [f"{len(names):,} of {counted(used, 'used node')}"] if len(names) < used else []
-    notes += [f"{duration(min(stop, end) - start)} around the longest queue"] if len(part) < len(attempts) else []
+    notes += [f"{duration(min(stop, end) - start)} around the longest queue"] if len(shown_attempts) < len(attempts) else []
     title = f"Jobs by their share of each node's {resource}" + (f" ({'; '.join(notes)})" if notes else "")
     return [Section("Jobs on their nodes", charts=[gantt_chart(title, names, boxes[:BOXES_MAX])])] if boxes else []
 
 
 def _shown_nodes(nodes: Table, series: Table, sizes: dict[str, float]) -> list[str]:
-    """Neighbours, so that the Pods of a gang join into few boxes."""
+    """Return the nodes to show. They are consecutive by name, so that the Pods of a gang merge into few boxes."""
     used = [name for name, count in zip(nodes["name"], nodes["pods"]) if count and sizes[name]]
     pods_per_node = series.array("bound_pods").max() / max(series.array("nodes_in_use").max(), 1)
     ordered = sorted(used, key=lambda name: (len(name), name))
     return ordered[: int(np.clip(RUNNING_MAX / max(pods_per_node, 1), 1, NODES_MAX))]
 
 
-def _stretch(
+def _time_window(
     attempts: NDArray[np.intp], bound_A: NDArray[np.float64], ended_A: NDArray[np.float64], middle: float, count: int
 ) -> tuple[NDArray[np.intp], float, float]:
-    """The time in which about ``count`` attempts start around a time, and the attempts that run in it."""
+    """Return (attempts that run in the window, start, stop) for a window around ``middle`` in which about ``count`` attempts start."""
     starts = bound_A[attempts]
     first = int(np.clip(starts.searchsorted(middle) - count // 2, 0, max(len(attempts) - count, 0)))
     start = float(starts[first])
@@ -73,7 +73,7 @@ def _stretch(
 
 
 def _boxes(attempts: Table, names: list[str], sizes: dict[str, float], start: float, stop: float) -> list[Box]:
-    """Give each attempt the lowest free parts of its node, and join the boxes of a job that touch."""
+    """Give each attempt the lowest free bands of its node, and merge the adjacent boxes of one job."""
     rows = {name: row for row, name in enumerate(names)}
     free: dict[str, list[Band]] = {name: [(0.0, 1.0)] for name in names}
     running: list[tuple[float, str, list[Band]]] = []
@@ -81,38 +81,39 @@ def _boxes(attempts: Table, names: list[str], sizes: dict[str, float], start: fl
     for attempt in attempts:
         while running and running[0][0] <= attempt["start"]:
             _, name, bands = heappop(running)
-            _give_back(free[name], bands)
+            _release_bands(free[name], bands)
         name = attempt["node"]
-        bands = _take(free[name], attempt["amount"] / sizes[name])
+        bands = _allocate_bands(free[name], attempt["amount"] / sizes[name])
         heappush(running, (attempt["end"], name, bands))
         times = max(attempt["start"], start), min(attempt["end"], stop)
         boxes += [Box(attempt["job"], *times, rows[name] + low, rows[name] + high) for low, high in bands]
     joined: list[Box] = []
     for box in sorted(boxes):
-        if joined and joined[-1][:3] == box[:3] and box.low - joined[-1].high < SLIVER:
+        if joined and joined[-1][:3] == box[:3] and box.low - joined[-1].high < EPSILON:  # the same job, start and end, and adjacent
             joined[-1] = joined[-1]._replace(high=box.high)
         else:
             joined.append(box)
     return sorted(joined, key=lambda box: box.start)
 
 
-def _take(free: list[Band], share: float) -> list[Band]:
-    """One band if one is large enough, else the lowest ones."""
-    place = next((place for place, (low, high) in enumerate(free) if high - low >= share - SLIVER), 0)
+def _allocate_bands(free: list[Band], share: float) -> list[Band]:
+    """Remove ``share`` from the ``free`` bands and return it: in one piece if a band is large enough, else from the lowest bands."""
+    index = next((index for index, (low, high) in enumerate(free) if high - low >= share - EPSILON), 0)
     taken = []
-    while share > SLIVER and place < len(free):
-        low, high = free.pop(place)
+    while share > EPSILON and index < len(free):
+        low, high = free.pop(index)
         top = min(low + share, high)
         taken.append((low, top))
         share -= top - low
-        if high - top > SLIVER:
-            free.insert(place, (top, high))
+        if high - top > EPSILON:
+            free.insert(index, (top, high))
     return taken
 
 
-def _give_back(free: list[Band], bands: list[Band]) -> None:
+def _release_bands(free: list[Band], bands: list[Band]) -> None:
+    """Return bands to the sorted list ``free``, and merge the adjacent ones."""
     for band in bands:
         insort(free, band)
-    for place in range(len(free) - 1, 0, -1):
-        if free[place][0] - free[place - 1][1] <= 2 * SLIVER:
-            free[place - 1 : place + 1] = [(free[place - 1][0], free[place][1])]
+    for index in range(len(free) - 1, 0, -1):
+        if free[index][0] - free[index - 1][1] <= 2 * EPSILON:
+            free[index - 1 : index + 1] = [(free[index - 1][0], free[index][1])]

@@ -1,6 +1,8 @@
-"""The jobs of a replayed trace: a row per job, a row per owner, and their metrics.
+"""Build the ``jobs`` and ``owners`` tables and the job metrics of a trace replay.
 
-Dimension key: J jobs that arrived before the end; P their Pods; A attempts.
+A job has one or more Pods. An attempt is one Pod object, so a Pod that is preempted and created again has several attempts.
+
+Dimension key: J jobs that arrived before the end of the run; P their Pods; A attempts.
 """
 
 from collections.abc import Mapping
@@ -20,11 +22,12 @@ from kubesim.workload.traces.trace import NEVER, Trace
 
 SLOWDOWN_BOUND_SECONDS = 10  # shorter jobs count as this long, as in Feitelson's bounded slowdown
 STATES = ("Pending", "Running", "Completed", "TimedOut", "Failed", "Deleted")
-LATEST = np.iinfo(np.int64).max
+COMPLETED, TIMED_OUT_STATE, FAILED, DELETED = 2, 3, 4, 5  # indexes into STATES; an ended job has the highest state of its Pods
+LATEST = np.iinfo(np.int64).max  # stands for "has not happened" in a minimum or maximum of times
 
 
 class Jobs:
-    """What became of the jobs of a trace. A Pod's last attempt decides its end."""
+    """Computes the outcome of each job of a trace. The last attempt of a Pod decides how that Pod ended."""
 
     def __init__(self, trace: Trace, pods: PodColumns, end_ns: int) -> None:
         self._trace, self._pods, self._end_ns = trace, pods, end_ns
@@ -33,30 +36,31 @@ class Jobs:
         self._job_A = trace.job_P[self._pod_A]
         self.count = max(int(np.searchsorted(trace.arrival_ns_J, end_ns, "right")), int(self._job_A.max(initial=-1)) + 1)
         self.pod_count = int(trace.size_J[: self.count].sum())
-        self._last_P = np.full(self.pod_count, -1)
-        np.maximum.at(self._last_P, self._pod_A, self._attempts)
+        self._last_attempt_P = np.full(self.pod_count, -1)
+        np.maximum.at(self._last_attempt_P, self._pod_A, self._attempts)
 
     def pod_counts(self, metrics: Mapping[str, Any]) -> dict[str, int]:
-        """Return the metrics that count Pods and not attempts. A Pod that has arrived but waits to be created is unscheduled."""
-        others = len(self._pods.created_ns_A) - len(self._attempts)
-        is_held_P = self._last_P < 0
+        """Return corrected metrics that count Pods instead of attempts. A Pod that has arrived but is not created yet is unscheduled."""
+        non_trace_count = len(self._pods.created_ns_A) - len(self._attempts)
+        awaits_creation_P = self._last_attempt_P < 0
         if self._trace.gone_ns_P is None:
-            is_held_P |= self._of_last((self._pods.ended_ns_A != NEVER) & ~self._pods.finished_A, False)
-        unscheduled = metrics["pods_unscheduled"] + int(is_held_P.sum())
-        return {"pods": self.pod_count + others, "attempts": metrics["pods"], "pods_unscheduled": unscheduled}
+            awaits_creation_P |= self._of_last_attempt((self._pods.ended_ns_A != NEVER) & ~self._pods.finished_A, False)
+        unscheduled = metrics["pods_unscheduled"] + int(awaits_creation_P.sum())
+        return {"pods": self.pod_count + non_trace_count, "attempts": metrics["pods"], "pods_unscheduled": unscheduled}
 
     def pod_table_columns(self) -> dict[str, Any]:
         """Return the columns that a replay adds to the Pods table."""
         pod_A = self._pods.trace_pod_A
         return {"job": partial(_job_of_attempts, self._trace, pod_A), "attempt": partial(_ordinals, pod_A)}
 
-    def _of_last(self, values_A: Any, default: Any) -> Any:
-        return np.append(values_A, default)[self._last_P]
+    def _of_last_attempt(self, values_A: Any, default: Any) -> Any:
+        """Return each Pod's value from its last attempt, or ``default`` if it has none."""
+        return np.append(values_A, default)[self._last_attempt_P]
 
-    def _per_job(self, operation: Any, values_P: Any) -> Any:
+    def _reduce_by_job(self, operation: Any, values_P: Any) -> Any:
         return values_P if self.pod_count == self.count else operation.reduceat(values_P, self._trace.first_pod_J[: self.count])
 
-    def _summed(self, values_A: Any) -> Any:
+    def _sum_by_job(self, values_A: Any) -> Any:
         return np.bincount(self._job_A, values_A[self._attempts], self.count).astype(float, copy=False)
 
     def _started_ns(self) -> Any:
@@ -64,42 +68,48 @@ class Jobs:
         np.minimum.at(started_J, self._job_A, np.where(bound_A == NEVER, LATEST, bound_A))
         return np.where(started_J == LATEST, NEVER, started_J)
 
-    def _ends(self) -> tuple[Any, Any]:
-        """When each job ended, and its state."""
+    def _end_times_and_states(self) -> tuple[Any, Any]:
+        """Return when each job ended, and its index into ``STATES``."""
         pods = self._pods
         is_final_A = pods.finished_A if self._trace.gone_ns_P is None else pods.ended_ns_A != NEVER
-        ended_J = self._per_job(np.maximum, self._of_last(np.where(is_final_A, pods.ended_ns_A, LATEST), LATEST))
+        ended_J = self._reduce_by_job(np.maximum, self._of_last_attempt(np.where(is_final_A, pods.ended_ns_A, LATEST), LATEST))
         state_A = np.select(
-            [pods.reason.where(TIMED_OUT.__eq__), pods.finished_A & pods.phase.where("Failed".__eq__), pods.finished_A], [3, 4, 2], 5
+            [pods.reason.where(TIMED_OUT.__eq__), pods.finished_A & pods.phase.where("Failed".__eq__), pods.finished_A],
+            [TIMED_OUT_STATE, FAILED, COMPLETED],
+            DELETED,
         )
-        is_running_J = self._per_job(np.maximum, self._of_last((pods.bound_ns_A != NEVER) & (pods.ended_ns_A == NEVER), False))
-        state_J = np.where(ended_J == LATEST, is_running_J, self._per_job(np.maximum, self._of_last(state_A, 0)))
+        is_running_J = self._reduce_by_job(
+            np.maximum, self._of_last_attempt((pods.bound_ns_A != NEVER) & (pods.ended_ns_A == NEVER), False)
+        )
+        state_J = np.where(ended_J == LATEST, is_running_J, self._reduce_by_job(np.maximum, self._of_last_attempt(state_A, 0)))
         return np.where(ended_J == LATEST, NEVER, ended_J), state_J.astype(np.int8)
 
-    def _lost(self) -> dict[str, Any]:
-        """The work of the attempts that were cut short and had to start again."""
+    def _lost_work_columns(self) -> dict[str, Any]:
+        """Return the columns for preemptions, and for the work of attempts that were interrupted and had to start over."""
         pods = self._pods
         is_preempted_A = pods.reason.where(PREEMPTED.__eq__)
-        is_cut_A = ~pods.finished_A & ~pods.reason.where(SUSPENDED.__eq__) if self._trace.gone_ns_P is None else is_preempted_A
-        is_lost_A = is_cut_A & (pods.bound_ns_A != NEVER) & (pods.ended_ns_A != NEVER)
+        is_interrupted_A = ~pods.finished_A & ~pods.reason.where(SUSPENDED.__eq__) if self._trace.gone_ns_P is None else is_preempted_A
+        is_lost_A = is_interrupted_A & (pods.bound_ns_A != NEVER) & (pods.ended_ns_A != NEVER)
         lost_A = np.where(is_lost_A, pods.ended_ns_A - pods.bound_ns_A, 0) / 1e9
-        columns = {"preemptions": self._summed(is_preempted_A).astype(np.int64), "lost_pod_seconds": self._summed(lost_A)}
+        columns = {"preemptions": self._sum_by_job(is_preempted_A).astype(np.int64), "lost_pod_seconds": self._sum_by_job(lost_A)}
         for name in (CPU, "gpu"):
             if name in pods.amounts:
-                columns[f"lost_{name}_seconds"] = self._summed(lost_A * in_units(name, pods.amounts[name]))
+                columns[f"lost_{name}_seconds"] = self._sum_by_job(lost_A * in_units(name, pods.amounts[name]))
         return columns
 
     def _suspensions(self) -> Any:
-        """How often each job was suspended. The Pods of a gang count once, and independent Pods one by one."""
-        counts_J = self._summed(self._pods.reason.where(SUSPENDED.__eq__)).astype(np.int64)
+        """Return how often each job was suspended. The Pods of a gang count once together, and independent Pods count separately."""
+        counts_J = self._sum_by_job(self._pods.reason.where(SUSPENDED.__eq__)).astype(np.int64)
         return np.where(self._trace.gang_J[: self.count], counts_J // self._trace.size_J[: self.count], counts_J)
 
     def table(self) -> Table:
         """Return a row per job."""
-        trace, jobs, (ended_J, state_J), started_J = self._trace, slice(self.count), self._ends(), self._started_ns()
+        trace, jobs = self._trace, slice(self.count)
+        ended_J, state_J = self._end_times_and_states()
+        started_J = self._started_ns()
         arrival_J, template_J = trace.arrival_ns_J[jobs], trace.template_J[jobs]
         duration_J, limit_J = seconds(trace.duration_ns_J[jobs]), seconds(trace.time_limit_ns_J[jobs])
-        completion_J = np.where(np.isin(state_J, (2, 3, 4)), seconds(ended_J, arrival_J), np.nan)
+        completion_J = np.where(np.isin(state_J, (COMPLETED, TIMED_OUT_STATE, FAILED)), seconds(ended_J, arrival_J), np.nan)
         labels = [" ".join(f"{key}={value}" for key, value in template.labels.items()) for template in trace.templates]
         columns = {
             "namespace": Coded(template_J, [template.namespace for template in trace.templates]),
@@ -122,7 +132,11 @@ class Jobs:
             "suspensions": self._suspensions(),
         }
         amounts = trace_amounts(trace, slice(self.pod_count))
-        return Table(columns | self._lost() | {name: in_units(name, self._per_job(np.add, each)) for name, each in amounts.items()})
+        return Table(
+            columns
+            | self._lost_work_columns()
+            | {name: in_units(name, self._reduce_by_job(np.add, each)) for name, each in amounts.items()}
+        )
 
 
 def _job_names(trace: Trace, count: int) -> Coded:
@@ -134,7 +148,7 @@ def _job_of_attempts(trace: Trace, pod_A: Any) -> Coded:
 
 
 def _ordinals(pod_A: Any) -> Any:
-    """1 for a Pod's first attempt, 2 for its second, and so on."""
+    """Number the attempts of each Pod: 1 for its first, 2 for its second, and so on."""
     order = np.argsort(pod_A, kind="stable")
     ordinal_A = np.empty(len(order), np.int64)
     ordinal_A[order] = np.arange(len(order)) - np.searchsorted(pod_A[order], pod_A[order]) + 1

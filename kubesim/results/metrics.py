@@ -1,4 +1,7 @@
-"""The metrics of a run, computed from its tables, and how each is shown. ``run``, ``replay`` and ``compare`` all use these."""
+"""Compute the metrics of a run from its tables, and define the label and format of each. ``run``, ``replay`` and ``compare`` use these.
+
+``pods`` is the table with a row per Pod, and ``series`` the table with a row per instant at which the cluster changed.
+"""
 
 from collections.abc import Callable
 from math import fsum
@@ -23,7 +26,7 @@ class Metric(NamedTuple):
     better: int
 
 
-def _spread(name: str, label: str, format_: Callable[[float | None], str]) -> dict[str, Metric]:
+def _statistic_metrics(name: str, label: str, format_: Callable[[float | None], str]) -> dict[str, Metric]:
     return {name.format(kind): Metric(f"{word} {label}", format_, LOWER) for kind, word in STATISTICS.items()}
 
 
@@ -32,9 +35,9 @@ JOB_METRICS = {
     "jobs_unscheduled": Metric("unscheduled jobs", number, LOWER),
     "jobs_timed_out": Metric("timed-out jobs", number, LOWER),
     "suspensions": Metric("suspensions", number, LOWER),
-    **_spread("job_wait_{}_seconds", "job wait", duration),
-    **_spread("job_completion_{}_seconds", "job completion time", duration),
-    **_spread("job_slowdown_{}", "bounded slowdown", number),
+    **_statistic_metrics("job_wait_{}_seconds", "job wait", duration),
+    **_statistic_metrics("job_completion_{}_seconds", "job completion time", duration),
+    **_statistic_metrics("job_slowdown_{}", "bounded slowdown", number),
     "work_lost_pod_seconds": Metric("Pod-seconds lost", number, LOWER),
     "work_lost_cpu_seconds": Metric("core-seconds lost", number, LOWER),
     "work_lost_gpu_seconds": Metric("GPU-seconds lost", number, LOWER),
@@ -91,7 +94,7 @@ def describe(name: str) -> Metric:
     if name in METRICS:
         return METRICS[name]
     resource, _, kind = name.rpartition("_")
-    if kind not in RESOURCE_METRICS:  # a user's own
+    if kind not in RESOURCE_METRICS:  # a user-defined metric
         return Metric(name, number, NEITHER)
     return RESOURCE_METRICS[kind]._replace(label=RESOURCE_METRICS[kind].label.format(resource))
 
@@ -102,19 +105,22 @@ def resources_of(series: Table) -> list[str]:
 
 
 def share(series: Table, resource: str, part: str) -> Any:
-    """Return the "allocated" or "stranded" part of a resource as a fraction of the allocatable amount, at each time."""
-    whole = series.array(f"{resource}_allocatable")
-    return np.divide(series.array(f"{resource}_{part}"), whole, out=np.zeros(len(whole)), where=whole > 0)
+    """Return a part of a resource as a fraction of the allocatable amount, at each time.
+
+    ``part`` is "allocated", or "stranded" for capacity that is free but that the workload's Pods cannot use.
+    """
+    allocatable = series.array(f"{resource}_allocatable")
+    return np.divide(series.array(f"{resource}_{part}"), allocatable, out=np.zeros(len(allocatable)), where=allocatable > 0)
 
 
 def total(values: Any) -> float:
-    """Return a sum that is added in a fixed order, so that machines with different vector units agree to the bit."""
-    whole = len(values) - len(values) % SUM_LANES
-    return fsum([*values[:whole].reshape(-1, SUM_LANES).sum(axis=0).tolist(), *values[whole:].tolist()])
+    """Sum an array in a fixed order, so that CPUs with different SIMD widths give bit-identical results."""
+    full_rows_length = len(values) - len(values) % SUM_LANES
+    return fsum([*values[:full_rows_length].reshape(-1, SUM_LANES).sum(axis=0).tolist(), *values[full_rows_length:].tolist()])
 
 
 def statistics(name: str, values: Any) -> dict[str, float | None]:
-    """Return the mean and the nearest-rank percentiles of the values that are not NaN. ``name`` has braces for the statistic."""
+    """Return the mean and the nearest-rank percentiles, ignoring NaN. ``name`` is a format string for the keys, such as "wait_{}"."""
     values = np.sort(values[~np.isnan(values)])
     if not len(values):
         return dict.fromkeys(map(name.format, STATISTICS))
@@ -124,10 +130,15 @@ def statistics(name: str, values: Any) -> dict[str, float | None]:
 
 def compute_metrics(pods: Table, series: Table) -> dict[str, Any]:
     """Return the metrics of the Pods and the nodes; one that the run does not define is None."""
-    return {**_counts(pods), **statistics("wait_{}_seconds", pods.array("wait")), "makespan_seconds": _makespan(pods), **_over_time(series)}
+    return {
+        **_pod_counts(pods),
+        **statistics("wait_{}_seconds", pods.array("wait")),
+        "makespan_seconds": _makespan(pods),
+        **_series_metrics(series),
+    }
 
 
-def _counts(pods: Table) -> dict[str, int]:
+def _pod_counts(pods: Table) -> dict[str, int]:
     end, finished, preempted = pods.array("ended"), pods.array("finished"), pods.array("preempted")
     ended = ~np.isnan(end) & ((end != 0) | ~pods.array("initial"))  # during the run
     flags = {
@@ -147,20 +158,20 @@ def _makespan(pods: Table) -> float | None:
     return round(float(ended.max() - pods.array("created")[batch].min()), 9)
 
 
-def _over_time(series: Table) -> dict[str, float | None]:
+def _series_metrics(series: Table) -> dict[str, float | None]:
     time = series.array("time")
-    steps, span = np.diff(time, append=time[-1]), round(float(time[-1] - time[0]), 9)
+    intervals, span = np.diff(time, append=time[-1]), round(float(time[-1] - time[0]), 9)
 
     def mean(column: str) -> float:
-        return total(steps * series.array(column)) / span if span else series.array(column)[-1].item()
+        return total(intervals * series.array(column)) / span if span else series.array(column)[-1].item()
 
     metrics: dict[str, float | None] = {"duration_seconds": span, "nodes_in_use": mean("nodes_in_use")}
     metrics["node_hours"] = mean("nodes") * span / 3600
     for name in resources_of(series):
-        whole = mean(f"{name}_allocatable")
-        metrics[f"{name}_utilisation"] = mean(f"{name}_allocated") / whole if whole else None
-        metrics[f"{name}_peak"] = float(share(series, name, "allocated").max()) if whole else None
-        metrics[f"{name}_fragmentation"] = mean(f"{name}_stranded") / whole if whole else None
+        allocatable = mean(f"{name}_allocatable")
+        metrics[f"{name}_utilisation"] = mean(f"{name}_allocated") / allocatable if allocatable else None
+        metrics[f"{name}_peak"] = float(share(series, name, "allocated").max()) if allocatable else None
+        metrics[f"{name}_fragmentation"] = mean(f"{name}_stranded") / allocatable if allocatable else None
     for name in ("cost", "cost_in_use"):
         metrics[name] = float(series.array(name)[-1]) if name in series.names else None
         metrics[f"{name}_per_hour"] = mean(f"{name}_per_hour") if name in series.names else None

@@ -1,6 +1,9 @@
-"""The Pods of a run as arrays, from a cluster's recorder or from a direct replay. All tables are built from these.
+"""The Pods of a run as parallel arrays, from which all result tables are built.
 
-Dimension key: A Pod objects (attempts) in order of creation; R resources; X earlier sizes of resized Pods.
+They come from a cluster's recorder, or from a direct replay, which runs a trace through the scheduler without an API server. An attempt is
+one Pod object, so a Pod of a trace that is preempted and created again has several attempts.
+
+Dimension key: A attempts in order of creation; P Pods of the trace; R resources; X earlier sizes of resized Pods.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -23,7 +26,7 @@ HELD_NS_MIN = 10**9  # a shorter wait gets no reason
 
 
 class Resizes(NamedTuple):
-    """Until ``time_ns_X``, a Pod requested ``extra_XR`` more than afterwards."""
+    """In-place resizes: until ``time_ns_X``, the Pod with index ``pod_X`` requested ``extra_XR`` more than afterwards."""
 
     pod_X: Any
     time_ns_X: Any
@@ -45,12 +48,12 @@ class PodColumns(NamedTuple):
     phase: Coded
     reason: Coded
     wait_reason: Coded
-    finished_A: Any
-    batch_A: Any
-    initial_A: Any
+    finished_A: Any  # whether the Pod ended by itself
+    batch_A: Any  # whether its restartPolicy lets it finish
+    initial_A: Any  # whether it already had a node when the run began
     daemon_A: Any
-    shared_gpu_A: Any  # -1: none
-    amounts: dict[str, Any]  # cpu, memory, the other requested resources by name, and last a Pod slot
+    shared_gpu_A: Any  # the index of the GPU that it has a share of, or -1
+    amounts: dict[str, Any]  # cpu, memory, the other requested resources by name, and last ``pods``, which is 1 for each Pod
     trace_pod_A: Any  # the index in the trace, or -1
     resizes: Resizes | None = None
 
@@ -81,7 +84,7 @@ def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_
 
 
 def matrix(amounts: Sequence[Mapping[str, int]], resources: Sequence[str]) -> Any:
-    """Return a row per mapping. Absurd quantities are clipped, so that sums fit in 64 bits."""
+    """Return an array with a row per mapping and a column per resource. Huge quantities are clipped, so that sums fit in 64 bits."""
     rows = [[min(each.get(name, 0), AMOUNT_MAX) for name in resources] for each in amounts]
     return np.array(rows, np.int64).reshape(len(rows), len(resources))
 
@@ -147,14 +150,17 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
 
 
 def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
-    """Date each attempt at its Pod's arrival, or at the end of the attempt before, so that the time in a batch queue counts as waiting."""
+    """Move the creation time of each attempt back to its Pod's arrival, or to the end of the previous attempt.
+
+    The time that a Pod spent in a batch queue before it was created then counts as waiting.
+    """
     pod_A = pods.trace_pod_A
     if not (pods.created_ns_A > trace.arrival_ns_P[pod_A]).any():
         return pods
     order = np.argsort(pod_A, kind="stable")
-    is_again = np.diff(pod_A[order], prepend=-1) == 0
+    is_retry = np.diff(pod_A[order], prepend=-1) == 0
     due_ns_A = trace.arrival_ns_P[pod_A]
-    due_ns_A[order[is_again]] = pods.ended_ns_A[np.roll(order, 1)[is_again]]
+    due_ns_A[order[is_retry]] = pods.ended_ns_A[np.roll(order, 1)[is_retry]]
     is_late_A = (pod_A >= 0) & (due_ns_A != NEVER) & (pods.created_ns_A > due_ns_A)
     if not is_late_A.any():
         return pods

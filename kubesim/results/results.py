@@ -1,4 +1,4 @@
-"""``Results``: the tables and metrics of one run."""
+"""``Results`` holds the tables and metrics of one run. It can save and load them, and present them as a summary or a report."""
 
 import gzip
 import zlib
@@ -18,8 +18,8 @@ from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
 
 KIND = "run"
-DATA = "tables.zip"  # what ``load`` reads: exact types, and unharmed when a spreadsheet saves over the CSV files
-DATA_1 = "tables.json.gz"  # in format version 1
+DATA = "tables.zip"  # ``load`` reads this, because CSV files lose types and may be overwritten by a spreadsheet
+DATA_VERSION_1 = "tables.json.gz"
 
 
 @dataclass(frozen=True, repr=False)
@@ -62,7 +62,7 @@ class Results:
 
     @property
     def tables(self) -> dict[str, Table]:
-        """The tables by name; those after the first four only where the run has them."""
+        """The tables by name. ``pods``, ``nodes``, ``series`` and ``faults`` are always present, the others only if the run has them."""
         names = ("jobs", "owners", "accounting", "services", "replicas", "demand")
         optional = {name: table for name in names if (table := getattr(self, name)).names}
         return {"pods": self.pods, "nodes": self.nodes, "series": self.series, "faults": self.faults, **optional}
@@ -77,8 +77,8 @@ class Results:
         A failure leaves the folder empty. ``beside`` is called with the unfinished folder, to write more files that belong to the run.
         """
         folders.check_format(table_format)
-        facts = {"metrics": self.metrics, "warnings": self.warnings, "mode": self.mode, "mode_reason": self.mode_reason}
-        with folders.creating(Path(folder), KIND, **facts) as staging:
+        manifest_fields = {"metrics": self.metrics, "warnings": self.warnings, "mode": self.mode, "mode_reason": self.mode_reason}
+        with folders.creating(Path(folder), KIND, **manifest_fields) as staging:
             archive.write(staging / DATA, {name: table for name, table in self.tables.items() if name != "owners"})
             folders.write_tables(staging, self.tables, table_format)
             if beside is not None:
@@ -88,7 +88,8 @@ class Results:
     def load(cls, folder: str | Path) -> Self:
         """Read what ``save`` or ``--output`` wrote, in this or an earlier release. Raises ValueError for any other folder."""
         manifest = folders.read_manifest(Path(folder), KIND)
-        read, path = (archive.read, Path(folder, DATA)) if manifest["format_version"] > 1 else (_read_version_1, Path(folder, DATA_1))
+        has_archive = manifest["format_version"] > 1
+        read, path = (archive.read, Path(folder, DATA)) if has_archive else (_read_version_1, Path(folder, DATA_VERSION_1))
         try:
             mode = {key: manifest.get(key, "") for key in ("mode", "mode_reason")}
             return cls(**read(path), metrics=manifest["metrics"], warnings=manifest["warnings"], **mode)
@@ -96,12 +97,12 @@ class Results:
             raise ValueError(f"{path} is missing or damaged: {error}") from error
 
     def lead(self) -> str:
-        """Return how the Services did, if the run had a demand or faults; otherwise the empty string."""
+        """Return the summary of the Services and workloads if the run had a demand (a modelled load) or faults; otherwise ""."""
         is_about_services = len(self.services) and (len(self.demand) or len(self.faults))
         return service_sections.answer(self.services, self.metrics) if is_about_services else ""
 
     def answer(self) -> str:
-        """Return the outcome in a few sentences. What the run was about comes first: Services, then a node autoscaler, then Pods."""
+        """Summarize the run in a few sentences: first the Services, then the node autoscaler, then the Pods."""
         parts = self.lead(), sections.scaling_answer(self.metrics), sections.answer(self.pods, self.nodes, self.metrics, self.jobs)
         return " ".join(filter(None, parts))
 

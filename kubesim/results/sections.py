@@ -1,4 +1,8 @@
-"""The parts of a run's report, made from its tables."""
+"""Build the summary sentences, charts and tables of a run's report. ``Results`` calls these functions with its tables and metrics.
+
+``pods``, ``nodes`` and ``jobs`` have a row per object, and ``series`` has a row per instant at which the cluster changed. Stranded capacity
+is free capacity that the workload's Pods cannot use.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,7 +22,7 @@ WAIT_EDGES = (0.1, 1, 3, 10, 30, 120, 600, 3600, 6 * 3600, 86400)
 WAIT_BINS = ("< 0.1 s", "0.1–1 s", "1–3 s", "3–10 s", "10–30 s", "30–120 s", "2–10 min", "10–60 min", "1–6 h", "6–24 h", "≥ 1 d", "never")
 CAUSE_COLUMNS = ("cause", "Pods", "still waiting", "mean wait", "for example")
 MAPPED_RESOURCES_MAX = 4
-EXAMPLES_MAX = 50_000  # the Pods among which the most frequent workload is sought
+EXAMPLES_MAX = 50_000  # at most this many Pods are searched for the most frequent workload
 JOB_FIGURES = {"wait": "job_wait_{}_seconds", "completion time": "job_completion_{}_seconds", "bounded slowdown": "job_slowdown_{}"}
 OWNER_METRICS = {
     "jobs": "jobs",
@@ -40,19 +44,19 @@ def unready_count(pods: Table) -> int:
 
 
 def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | None = None) -> str:
-    """Say whether everything was placed, what went wrong, and how long it took."""
-    sentences = [f"{_placed(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {counted(len(nodes), 'node')}"]
+    """Summarize how many Pods were scheduled, what went wrong, and how long it took."""
+    sentences = [f"{_scheduled_phrase(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {counted(len(nodes), 'node')}"]
     if removed := len(nodes) - nodes["removed"].count(None):
         sentences[0] += f" ({removed:,} removed, {len(nodes) - removed:,} left)"
-    troubles = {"still without a node": metrics["pods_unscheduled"], "not ready": unready_count(pods)}
-    troubles |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"], "evicted": metrics["evictions"]}
-    if any(troubles.values()):
-        sentences[0] += "; " + ", ".join(f"{count:,} {what}" for what, count in troubles.items() if count)
+    problems = {"still without a node": metrics["pods_unscheduled"], "not ready": unready_count(pods)}
+    problems |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"], "evicted": metrics["evictions"]}
+    if any(problems.values()):
+        sentences[0] += "; " + ", ".join(f"{count:,} {what}" for what, count in problems.items() if count)
     wait = pods.array("wait")
     if queued := int((~np.isnan(wait) & ((wait >= 1) | pods.coded("wait_reason").where(bool))).sum()):
         what = " attempts" if metrics.get("attempts", 0) > metrics["pods"] else ""
         sentences.append(f"{queued:,}{what} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
-    if jobs and metrics["job_wait_mean_seconds"] is not None and (len(jobs) < metrics["pods"] or _were_held(metrics)):
+    if jobs and metrics["job_wait_mean_seconds"] is not None and (len(jobs) < metrics["pods"] or _jobs_waited_before_pods(metrics)):
         sentences.append(f"{counted(len(jobs), 'job')} waited {duration(metrics['job_wait_mean_seconds'])} on average")
     if metrics["makespan_seconds"] is not None:
         sentences.append(f"The last Pod finished after {duration(metrics['makespan_seconds'])}")
@@ -60,24 +64,24 @@ def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | 
 
 
 def scaling_answer(metrics: Mapping[str, Any]) -> str:
-    """Say what a node autoscaler did; the empty string if none ran."""
+    """Summarize what a node autoscaler did. Return "" if none ran."""
     if "nodes_launched" not in metrics:
         return ""
     return f"The autoscaler launched {counted(metrics['nodes_launched'], 'node')} and removed {metrics['nodes_removed']:,}."
 
 
-def _were_held(metrics: Mapping[str, Any]) -> bool:
+def _jobs_waited_before_pods(metrics: Mapping[str, Any]) -> bool:
     """Whether jobs waited before their Pods were created."""
     return bool(metrics["job_wait_max_seconds"] > metrics["wait_max_seconds"] + 1)
 
 
-def _placed(pods: Table, metrics: Mapping[str, Any]) -> str:
+def _scheduled_phrase(pods: Table, metrics: Mapping[str, Any]) -> str:
     has_node, count = pods.coded("node").where(bool), metrics["pods"]
     bound, attempts = int(has_node.sum()), ""
     if "attempt" in pods.names and (pods.array("attempt") > 1).any():
         keys = zip(pods.array("namespace")[has_node], pods.array("name")[has_node])
         bound, attempts = len(set(keys)), f" in {len(pods):,} attempts"
-        if bound + metrics["pods_unscheduled"] > count:  # some lost their node and wait again
+        if bound + metrics["pods_unscheduled"] > count:  # some Pods lost their node and are pending again
             attempts = f" at least once{attempts}"
     return f"{'All' if bound == count > 1 else f'{bound:,} of'} {counted(count, 'Pod')} scheduled{attempts}"
 
@@ -98,7 +102,7 @@ def headline(metrics: Mapping[str, Any], series: Table, about_services: bool = F
 
 
 def by_scarcity(series: Table) -> list[str]:
-    """Return the resources, the one with the highest peak first."""
+    """Return the names of the resources in descending order of their peak utilisation."""
     return sorted(resources_of(series), key=lambda name: -share(series, name, "allocated").max())
 
 
@@ -142,7 +146,7 @@ def wait_counts(pods: Table, until: str = "bound") -> list[int]:
 
 
 def wait_section(title: str, groups: Mapping[str, Sequence[float]]) -> Section:
-    """Draw histograms of ``wait_counts`` side by side."""
+    """Return a section with the histograms in ``groups`` side by side. Each comes from ``wait_counts``."""
     return Section("Distribution of waits", charts=[bar_chart(title, WAIT_BINS, groups)])
 
 
@@ -158,14 +162,14 @@ def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
     """Tabulate the times of a trace's jobs, in all and per owner."""
     if not metrics.get("jobs"):
         return []
-    rows = [(label, *_shown(metrics, map(name.format, STATISTICS))) for label, name in JOB_FIGURES.items()]
+    rows = [(label, *_formatted_values(metrics, map(name.format, STATISTICS))) for label, name in JOB_FIGURES.items()]
     lost = [name for name in metrics if name.startswith("work_lost") and metrics[name]]
-    troubles = [name for name in ("jobs_unscheduled", "jobs_timed_out", "suspensions") if metrics.get(name)]
-    text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in figures(metrics, (*troubles, *lost)))
+    problems = [name for name in ("jobs_unscheduled", "jobs_timed_out", "suspensions") if metrics.get(name)]
+    text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in figures(metrics, (*problems, *lost)))
     found = [Section("Jobs", (counted(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
     if len(owners):
         names = OWNER_METRICS | {name: describe(name).label for name in lost[-1:]}
-        rows = [(owner["owner"] or "none", *_shown(owner, names)) for owner in owners]
+        rows = [(owner["owner"] or "none", *_formatted_values(owner, names)) for owner in owners]
         found.append(Section("Jobs by owner", ("owner", *names.values()), rows))
     return found
 
@@ -179,13 +183,13 @@ def accounting(table: Table) -> list[Section]:
     return [Section("Input", ("part of the trace", "rows", "core-hours", "GPU-hours"), rows)] if rows else []
 
 
-def _shown(metrics: Mapping[str, Any], names: Iterable[str]) -> list[str]:
+def _formatted_values(metrics: Mapping[str, Any], names: Iterable[str]) -> list[str]:
     return [describe(name).format(metrics[name]) for name in names]
 
 
 def node_tiles(nodes: Table, series: Table) -> dict[str, Any]:
-    """Return the arguments of ``heat_map``."""
-    resources = sorted(by_scarcity(series)[:MAPPED_RESOURCES_MAX], key=lambda name: not all(nodes[name]))  # first one that all nodes have
+    """Return the keyword arguments of ``heat_map`` for a map of the nodes' mean and peak utilisation."""
+    resources = sorted(by_scarcity(series)[:MAPPED_RESOURCES_MAX], key=lambda name: not all(nodes[name]))  # common resources first
     kinds = ("mean", "peak") if series.array("time")[-1] else ("peak",)
     views = {f"{kind} {name}": nodes[f"{name}_{kind}"] for name in resources for kind in kinds}
     zones, pools = ([name or f"no {column}" for name in nodes[column]] for column in ("zone", "pool"))
@@ -200,33 +204,35 @@ def node_map(nodes: Table, series: Table) -> list[Section]:
 
 
 def causes(pods: Table, end: float) -> Section:
-    """Group the Pods that waited for a node, or are not ready now, by cause."""
+    """Return the table that groups by cause the Pods that waited for a node or are not ready. ``end`` is the run's end, in seconds."""
     bound, ended, wait_reason = pods.array("bound"), pods.array("ended"), pods.coded("wait_reason")
     queued = np.where(np.isnan(bound), np.nan_to_num(ended, nan=end), bound) - pods.array("created")
     is_queued = np.isnan(ended) & ~pods.coded("node").where(bool)
     waited = wait_reason.where(bool) | (queued >= 1) | is_queued
     unready = np.where(np.isnan(pods.array("ready")), end - bound, 0)
     rows = [
-        (cause or "No decision from a scheduler", *_cause_figures(pods, members, queued, is_queued))
-        for cause, members in _groups(wait_reason, waited)
+        (cause or "No decision from a scheduler", *_cause_statistics(pods, members, queued, is_queued))
+        for cause, members in _rows_by_value(wait_reason, waited)
     ]
     is_unready = _is_unready(pods)
-    for cause, members in _groups(pods.coded("reason"), is_unready):
-        rows.append((f"On a node: {cause}", *_cause_figures(pods, members, unready, is_unready)))
-    longest = max((row[3] for row in rows), default=0)
-    shown = [(*row[:3], duration(row[3], longest), row[4]) for row in sorted(rows, key=lambda row: -row[1])]
+    for cause, members in _rows_by_value(pods.coded("reason"), is_unready):
+        rows.append((f"On a node: {cause}", *_cause_statistics(pods, members, unready, is_unready)))
+    longest = max((mean_wait for _, _, _, mean_wait, _ in rows), default=0)
+    rows.sort(key=lambda row: -row[1])  # the cause with the most Pods first
+    shown = [(cause, count, waiting, duration(mean_wait, longest), example) for cause, count, waiting, mean_wait, example in rows]
     return Section("Why Pods wait", CAUSE_COLUMNS, shown, text="" if rows else "No Pod had to wait.")
 
 
-def _groups(column: Coded, is_member: Any) -> list[tuple[str, Any]]:
-    """The selected rows for each value, in order of their first row."""
+def _rows_by_value(column: Coded, is_member: Any) -> list[tuple[str, Any]]:
+    """Group the rows that ``is_member`` selects by their value. Return (value, rows) pairs in order of first occurrence."""
     distinct, rows = Coded.of(column.values), np.flatnonzero(is_member)
     codes = distinct.codes[column.codes[rows]]
     groups = [(distinct.values[code], rows[codes == code]) for code in np.unique(codes)]
     return sorted(groups, key=lambda group: group[1][0])
 
 
-def _cause_figures(pods: Table, members: Any, seconds: Any, is_waiting: Any) -> tuple[int, int, float, str]:
+def _cause_statistics(pods: Table, members: Any, seconds: Any, is_waiting: Any) -> tuple[int, int, float, str]:
+    """Return the (count, number still waiting, mean wait, most frequent workload) of the Pods in the rows ``members``."""
     names = Table({name: pods.stored(name) for name in ("namespace", "owner", "name")}).take(members[:EXAMPLES_MAX])
     workloads = Counter(f"{pod['namespace']}/{pod['owner'] or pod['name']}" for pod in names)
     return len(members), int(is_waiting[members].sum()), float(seconds[members].mean()), workloads.most_common(1)[0][0]

@@ -1,4 +1,8 @@
-"""The results for Services and workloads: replicas over time, availability, replica-hours and unserved demand."""
+"""Compute the result tables for Services and workloads: replicas over time, availability, replica-hours and unserved demand.
+
+A ``Group`` is the recorded replica counts of one Service or workload, and its key is (namespace, kind, name). A demand is a modelled load
+on a workload; it is unserved where it exceeds the capacity of the ready replicas.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -11,7 +15,7 @@ from kubesim.observe.replicas import SERVICE, Group, Row
 from kubesim.results.results import Results
 from kubesim.results.table import Table
 
-DemandRow = tuple[int, float, float]  # from this time on: the demand, and the capacity of the serving replicas
+DemandRow = tuple[int, float, float]  # (start time in ns, demand, capacity of the serving replicas)
 
 
 class Demand(Protocol):
@@ -24,38 +28,42 @@ class Demand(Protocol):
 
 def with_services(results: Results, groups: Iterable[Group], demands: Iterable[Demand], start_ns: int, end_ns: int) -> Results:
     """Return the results with the tables and metrics of these Services and workloads, if there are any."""
-    logs = {group: [*rows, rows[-1]._replace(time_ns=end_ns)] for group in sorted(groups, key=_order) if (rows := group.rows())}
+    logs = {group: [*rows, rows[-1]._replace(time_ns=end_ns)] for group in sorted(groups, key=_services_first) if (rows := group.rows())}
     if not logs:
         return results
-    steps = {demand: [*demand.log, (end_ns, *demand.log[-1][1:])] for demand in demands if demand.log}
+    demand_logs = {demand: [*demand.log, (end_ns, *demand.log[-1][1:])] for demand in demands if demand.log}
     unserved: dict[Group, float] = {}
-    for demand, rows_of_demand in steps.items():
+    for demand, rows_of_demand in demand_logs.items():
         unserved[demand.group] = max(_unserved_share(rows_of_demand), unserved.get(demand.group, 0))
     services = Table.from_rows(_summary(group, rows) | {"unserved_demand": unserved.get(group)} for group, rows in logs.items())
     replicas = _replicas_table(logs, start_ns)
     metrics = results.metrics | _metrics(services)
-    return replace(results, metrics=metrics, services=services, replicas=replicas, demand=_demand_table(steps, start_ns))
+    return replace(results, metrics=metrics, services=services, replicas=replicas, demand=_demand_table(demand_logs, start_ns))
 
 
-def _order(group: Group) -> tuple[bool, tuple[str, ...]]:
+def _services_first(group: Group) -> tuple[bool, tuple[str, ...]]:
     return group.key[1] != SERVICE, group.key
 
 
-def _identity(group: Group) -> dict[str, Any]:
+def _key_columns(group: Group) -> dict[str, Any]:
     return dict(zip(("namespace", "kind", "name"), group.key))
 
 
 def _summary(group: Group, rows: Sequence[Row]) -> dict[str, Any]:
-    """Availability counts the time in which a Pod was wanted, from the first that served. If none ever did, all of that time counts."""
+    """Return a group's row of the ``services`` table.
+
+    Availability covers the time in which at least one replica was desired, starting when the first Pod was ready. If no Pod was ever ready,
+    all of that time counts as downtime.
+    """
     spans = [(row, after.time_ns - row.time_ns) for row, after in pairwise(rows)]
     first = next((index for index, row in enumerate(rows) if row.ready), 0)
     wanted = [(row, span_ns) for row, span_ns in spans[first:] if row.desired]
     wanted_ns = sum(span_ns for _, span_ns in wanted)
     down_ns = sum(span_ns for row, span_ns in wanted if not row.ready)
-    started = next((index for index, row in enumerate(rows) if row.ready >= max(row.replicas, 1)), first)  # all its Pods serve
+    started = next((index for index, row in enumerate(rows) if row.ready >= max(row.replicas, 1)), first)  # all Pods are ready
     is_up = [float(row.ready > 0) for row, _ in wanted[-1:]]  # for a run that ends at the instant in which the first Pod serves
     return {
-        **_identity(group),
+        **_key_columns(group),
         "availability": 1 - down_ns / wanted_ns if wanted_ns else next(iter(is_up), None),
         "downtime_seconds": down_ns / SECOND,
         "outages": sum(bool(row.ready and after.desired and not after.ready) for row, after in pairwise(rows)),
@@ -75,7 +83,7 @@ def _unserved_share(rows: Sequence[DemandRow]) -> float:
 def _replicas_table(logs: dict[Group, list[Row]], start_ns: int) -> Table:
     columns: dict[str, list[Any]] = {name: [] for name in ("namespace", "kind", "name", "time", "desired", "replicas", "ready")}
     for group, rows in logs.items():
-        for name, value in _identity(group).items():
+        for name, value in _key_columns(group).items():
             columns[name] += [value] * len(rows)
         columns["time"] += [max(row.time_ns - start_ns, 0) / SECOND for row in rows]
         columns["desired"] += [None if group.key[1] == SERVICE else row.desired for row in rows]
@@ -84,31 +92,31 @@ def _replicas_table(logs: dict[Group, list[Row]], start_ns: int) -> Table:
     return Table(columns)
 
 
-def _demand_table(steps: dict[Demand, list[DemandRow]], start_ns: int) -> Table:
+def _demand_table(demand_logs: dict[Demand, list[DemandRow]], start_ns: int) -> Table:
     return Table.from_rows(
         {
-            **_identity(demand.group),
+            **_key_columns(demand.group),
             "metric": demand.metric,
             "time": (time_ns - start_ns) / SECOND,
             "demand": value,
             "capacity": None if isinf(capacity) else capacity,
             "unserved": max(value - capacity, 0.0),
         }
-        for demand, rows in steps.items()
+        for demand, rows in demand_logs.items()
         for time_ns, value, capacity in rows
     )
 
 
 def _metrics(table: Table) -> dict[str, Any]:
-    """Availability is that of the Services, or of the workloads in a cluster without Services."""
+    """Return the run's overall metrics. Availability is averaged over the Services, or over the workloads if there are no Services."""
     workloads = [row for row in table if row["kind"] != SERVICE]
     measured = [row for row in table if row["availability"] is not None]
-    judged = [row for row in measured if row["kind"] == SERVICE] or measured
+    rated_rows = [row for row in measured if row["kind"] == SERVICE] or measured
     unserved = [row["unserved_demand"] for row in workloads if row["unserved_demand"] is not None]
     return {
-        "availability": fsum(row["availability"] for row in judged) / len(judged) if judged else None,
-        "downtime_seconds": fsum(row["downtime_seconds"] for row in judged),
-        "outages": sum(row["outages"] for row in judged),
+        "availability": fsum(row["availability"] for row in rated_rows) / len(rated_rows) if rated_rows else None,
+        "downtime_seconds": fsum(row["downtime_seconds"] for row in rated_rows),
+        "outages": sum(row["outages"] for row in rated_rows),
         "replica_hours": fsum(row["replica_hours"] for row in workloads),
         "unserved_demand": fsum(unserved) / len(unserved) if unserved else None,
     }

@@ -2,12 +2,13 @@
 
     stranded(node, r) = the mean, over the Pods that request r and would fit the empty node, of
         all of the node's free r                              if the Pod's requests do not fit now
-        the rests of shared GPUs that are too small for it    otherwise
+        the remainders of shared GPUs that are too small      otherwise
 
 This adapts the fragmentation measure of Weng et al. (ATC 2023) to every resource. An empty node strands nothing.
 
-Shapes that differ only in cpu and memory form a group. A table of cumulative counts tells how many Pods of a group fit a given amount of
-the two, so a node state costs one lookup per group and not one comparison per shape.
+A *shape* is a distinct vector of requests. Shapes that differ only in cpu and memory form a group. Each group has a 2-D table of cumulative
+counts that gives how many of its Pods fit into some free cpu and memory, so a node state costs one lookup per group instead of one
+comparison per shape. ``edges`` are the distinct cpu and memory requests, and a *cell* is a flat index into such a table.
 
 Dimension key: V node sizes, E node states, A Pods, S shapes, R resources (cpu and memory first), G shared GPUs of a node.
 """
@@ -25,7 +26,7 @@ STATES_AT_ONCE = 16_384  # so that the intermediate arrays stay in the cache
 
 class _Group(NamedTuple):
     least_R: list[int]  # the request of each resource; for cpu and memory, only whether there is one
-    fitting: Any  # by the ranks of the free cpu and memory: how many of the group's Pods ask for no more of both
+    fitting: Any  # indexed by the ranks of the free cpu and memory in ``edges``: how many of the group's Pods fit
 
 
 def stranded(
@@ -36,45 +37,47 @@ def stranded(
     Args:
         size_VR: Allocatable amounts.
         size_E: The row of ``size_VR`` for each state.
-        allocated_RE: What the Pods take.
-        shared_GE: What shares take of each GPU.
-        requests_RA: The workload.
+        allocated_RE: The sum of the requests of the node's Pods.
+        shared_GE: The thousandths of each GPU that Pods with a GPU share use.
+        requests_RA: The requests of the workload's Pods.
         gpu: The index of the GPUs among the resources.
     """
-    shapes_SR, count_S = _typical(requests_RA)
+    shapes_SR, count_S = _representative_shapes(requests_RA)
     edges = [np.unique(shapes_SR[:, column]) for column in (0, 1)]
     groups, cell_V = list(_groups(shapes_SR, count_S, edges)), _cell(edges, size_VR.T)
     pods_RV = np.zeros(size_VR.T.shape)
     for group in groups:
-        pods_RV[np.flatnonzero(group.least_R)] += _fitting(group, cell_V, size_VR.T)
-    lost_RE = [np.zeros(len(size_E), np.int64) for _ in allocated_RE]
+        pods_RV[np.flatnonzero(group.least_R)] += _fitting_pod_counts(group, cell_V, size_VR.T)
+    stranded_RE = [np.zeros(len(size_E), np.int64) for _ in allocated_RE]
     occupied = np.flatnonzero(np.logical_or.reduce([used_E != 0 for used_E in allocated_RE]))
     for start in range(0, len(occupied), STATES_AT_ONCE):
-        part = occupied[start : start + STATES_AT_ONCE]
-        free_RE = [np.maximum(size_V[size_E[part]] - used_E[part], 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
-        rests_GE = [np.where(shared_E[part] > 0, WHOLE - shared_E[part], 0) for shared_E in shared_GE]
-        usable_RE = _usable(groups, _cell(edges, free_RE), free_RE, rests_GE, gpu)
-        for lost_E, free_E, usable_E, pods_V in zip(lost_RE, free_RE, usable_RE, pods_RV):
-            lost_E[part] = _lost(free_E, usable_E, pods_V[size_E[part]])
-    return lost_RE
+        chunk = occupied[start : start + STATES_AT_ONCE]
+        free_RE = [np.maximum(size_V[size_E[chunk]] - used_E[chunk], 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
+        remainders_GE = [np.where(shared_E[chunk] > 0, WHOLE - shared_E[chunk], 0) for shared_E in shared_GE]
+        usable_RE = _usable(groups, _cell(edges, free_RE), free_RE, remainders_GE, gpu)
+        for stranded_E, free_E, usable_E, pods_V in zip(stranded_RE, free_RE, usable_RE, pods_RV):
+            stranded_E[chunk] = _mean_stranded(free_E, usable_E, pods_V[size_E[chunk]])
+    return stranded_RE
 
 
-def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], rests_GE: Sequence[Any], gpu: int | None) -> Any:
-    """What is free and of use to a Pod, summed over the Pods."""
+def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], remainders_GE: Sequence[Any], gpu: int | None) -> Any:
+    """Return the free amount of each resource that a Pod could use, summed over all Pods that request the resource."""
     usable_RE = np.zeros((len(free_RE), len(cell_E)))
-    rests_GE = [rest_E.astype(np.int16) for rest_E in rests_GE]
+    remainders_GE = [remainder_E.astype(np.int16) for remainder_E in remainders_GE]
     for group in groups:
         left_RE = list(free_RE)
         if gpu is not None and group.least_R[gpu]:
             least = min(group.least_R[gpu], WHOLE)
-            left_RE[gpu] = free_RE[gpu] - np.sum([rest_E * (rest_E < least) for rest_E in rests_GE], axis=0, dtype=np.int32)
-        fitting_E = _fitting(group, cell_E, left_RE)
+            left_RE[gpu] = free_RE[gpu] - np.sum(
+                [remainder_E * (remainder_E < least) for remainder_E in remainders_GE], axis=0, dtype=np.int32
+            )
+        fitting_E = _fitting_pod_counts(group, cell_E, left_RE)
         for column in np.flatnonzero(group.least_R):
             usable_RE[column] += fitting_E * left_RE[column]
     return usable_RE
 
 
-def _lost(free_E: Any, usable_E: Any, pods_E: Any) -> Any:
+def _mean_stranded(free_E: Any, usable_E: Any, pods_E: Any) -> Any:
     return np.rint((free_E * pods_E - usable_E) / np.maximum(pods_E, 1))
 
 
@@ -82,7 +85,7 @@ def _cell(edges: Sequence[Any], amounts: Sequence[Any]) -> Any:
     return np.searchsorted(edges[0], amounts[0], "right") * (len(edges[1]) + 1) + np.searchsorted(edges[1], amounts[1], "right")
 
 
-def _fitting(group: _Group, cells: Any, amounts: Sequence[Any]) -> Any:
+def _fitting_pod_counts(group: _Group, cells: Any, amounts: Sequence[Any]) -> Any:
     counts = group.fitting.ravel()[cells]
     for amount, request in zip(amounts[2:], group.least_R[2:]):
         if request:
@@ -100,9 +103,12 @@ def _groups(shapes_SR: Any, count_S: Any, edges: Sequence[Any]) -> Iterator[_Gro
         yield _Group(list(least_R), counts.reshape(len(edges[0]) + 1, -1).cumsum(axis=0).cumsum(axis=1))
 
 
-def _typical(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
-    """The shapes and their numbers of Pods. Of too many, an even sample within each set of requested resources, so that rare ones stay."""
-    order = _sorted(requests_RA)
+def _representative_shapes(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
+    """Return the distinct shapes, and the number of Pods of each.
+
+    Above ``SHAPES_MAX`` shapes, return a sample. Each combination of requested resources is sampled separately, to keep the rare ones.
+    """
+    order = _lexicographic_order(requests_RA)
     sorted_RA = [request_A[order] for request_A in requests_RA]
     firsts = np.flatnonzero(np.logical_or.reduce([np.diff(request_A, prepend=-1) != 0 for request_A in sorted_RA]))
     counts = np.diff(firsts, append=len(order))
@@ -114,8 +120,8 @@ def _typical(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
     return np.array([request_A[firsts] for request_A in sorted_RA]).T, counts
 
 
-def _sorted(requests_RA: Sequence[Any]) -> Any:
-    """The order of ``np.lexsort``, from one key where that fits in 63 bits."""
+def _lexicographic_order(requests_RA: Sequence[Any]) -> Any:
+    """Return the indices that sort the Pods by their requests. A single combined key is used if it fits in 63 bits."""
     key_A, span = np.zeros(len(requests_RA[0]), np.int64), 1
     for request_A in requests_RA:
         span *= (width := int(request_A.max(initial=0)) + 1)
@@ -126,7 +132,7 @@ def _sorted(requests_RA: Sequence[Any]) -> Any:
 
 
 def _sample(members: Any, count: int) -> tuple[Any, Any]:
-    """The middle member and the length of ``count`` even parts."""
+    """Split ``members`` into ``count`` nearly equal parts, and return the middle member and the length of each part."""
     count = min(count, len(members))
     lengths = len(members) // count + (np.arange(count) < len(members) % count)
     return members[lengths.cumsum() - lengths + lengths // 2], lengths

@@ -57,11 +57,11 @@ class Table:
     def columns(self) -> dict[str, list[Any]]:
         """Every column as a list, by name."""
         for name in self._data:
-            self[name]
+            self[name]  # converts the stored column to a list
         return self._data
 
     def stored(self, name: str) -> Column:
-        """Return a column in the form in which the table holds it."""
+        """Return a column without converting it: a list, a numpy array, or a dictionary-encoded ``Coded``."""
         if name not in self._data:
             raise KeyError(f"there is no column {name!r}; the columns are {', '.join(self._data)}")
         if callable(self._data[name]):
@@ -83,7 +83,7 @@ class Table:
     def take(self, rows: Any) -> "Table":
         """Return the rows that a slice, an array of indices or an array of flags selects."""
         columns = {name: self.stored(name) for name in self._data}
-        return Table({name: _selected(each, rows) for name, each in columns.items()})
+        return Table({name: _select_rows(each, rows) for name, each in columns.items()})
 
     def __len__(self) -> int:
         column = next((column for column in self._data.values() if not callable(column)), ())
@@ -95,7 +95,11 @@ class Table:
 
     def __getitem__(self, key: str | int | slice) -> Any:
         if not isinstance(key, str):
-            rows = key if isinstance(key, slice) else slice(row := range(len(self))[key], row + 1)
+            if isinstance(key, slice):
+                rows = key
+            else:
+                row = range(len(self))[key]  # resolves a negative index, and raises IndexError
+                rows = slice(row, row + 1)
             found = {name: as_list(part(self.stored(name), rows)) for name in self._data}
             return found if rows is key else {name: values[0] for name, values in found.items()}
         self._data[key] = values = as_list(self.stored(key))
@@ -114,13 +118,13 @@ class Table:
     def __setstate__(self, state: dict[str, Any]) -> None:
         (self._data,) = state.values()  # named "columns" in earlier versions
 
-    def _exported(self) -> dict[str, Any]:
-        """Lists as they are, so that the receiver infers their types, and everything else as arrays."""
-        return {name: column if isinstance(column := self.stored(name), list) else _wide(as_array(column)) for name in self._data}
+    def _export_columns(self) -> dict[str, Any]:
+        """Return the columns for pandas or Arrow. Lists are kept, so that the library infers their types; the rest become arrays."""
+        return {name: column if isinstance(column := self.stored(name), list) else _ints_as_int64(as_array(column)) for name in self._data}
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame``. Needs the ``tables`` extra."""
-        return require("pandas", "tables").DataFrame(self._exported())
+        return require("pandas", "tables").DataFrame(self._export_columns())
 
     def to_csv(self, path: str | Path) -> None:
         """Write a UTF-8 CSV file. Text that a spreadsheet would run as a formula gets a leading apostrophe."""
@@ -135,7 +139,7 @@ class Table:
     def to_parquet(self, path: str | Path) -> None:
         """Write a Parquet file. Needs the ``tables`` extra."""
         arrow = require("pyarrow", "tables")
-        table = arrow.table({name: _arrow_array(arrow, name, values) for name, values in self._exported().items()})
+        table = arrow.table({name: _arrow_array(arrow, name, values) for name, values in self._export_columns().items()})
         with replacing(path) as file:
             require("pyarrow.parquet", "tables").write_table(table, file)
 
@@ -155,7 +159,10 @@ class Table:
 
 
 def _arrow_array(arrow: Any, name: str, values: Any) -> Any:
-    """A column of several types, such as "auto" and 3, becomes text. One without values gets the type that it has in other runs."""
+    """Convert a column to an Arrow array. A column of mixed types, such as "auto" and 3, becomes strings.
+
+    A column with only missing values gets the type that it would have in other runs, so that their files have the same schema.
+    """
     try:
         array = arrow.array(values, from_pandas=isinstance(values, np.ndarray))
         is_text = name in TEXT_COLUMNS or isinstance(values, np.ndarray)
@@ -164,9 +171,9 @@ def _arrow_array(arrow: Any, name: str, values: Any) -> Any:
         return arrow.array([value if value is None or isinstance(value, str) else json.dumps(value, default=str) for value in values])
 
 
-def _selected(column: Column, rows: Any) -> Column:
+def _select_rows(column: Column, rows: Any) -> Column:
     return [column[row] for row in np.arange(len(column))[rows].tolist()] if isinstance(column, list) else part(column, rows)
 
 
-def _wide(array: Any) -> Any:
+def _ints_as_int64(array: Any) -> Any:
     return array.astype(np.int64, copy=False) if array.dtype.kind == "i" else array

@@ -1,4 +1,9 @@
-"""Turn a recording or a direct replay into the tables of ``Results``. Times become seconds since the start, cpu cores and gpu devices."""
+"""Build ``Results`` from a cluster's recording, or from a direct replay, which runs a trace through the scheduler without an API server.
+
+In the tables, times are seconds since the start, cpu is in cores, and gpu is in devices.
+
+Dimension key: A Pod objects; J jobs; V versions of Node objects; E states of nodes over time; R resources; T distinct times.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -32,13 +37,13 @@ Nodes = Mapping[str, Sequence[NodeState]]
 
 
 class Scaling(Protocol):
-    """What a node autoscaler knows about a run."""
+    """The data that a node autoscaler adds to the results. ``autoscaler.history.History`` implements it."""
 
     def billed(self, states: Nodes, origin_ns: int) -> Nodes:
         """Return the nodes with their prices, and with the time from their launch until they registered."""
 
     def metrics(self) -> Mapping[str, float | None]:
-        """Return its own metrics."""
+        """Return the autoscaler's metrics."""
 
 
 def tabulate(
@@ -53,10 +58,12 @@ def tabulate(
     """Return the results of a cluster's run up to now. If it replays a trace, ``origin_ns`` is the trace's time 0."""
     recorder.resync(now_ns)
     start_ns = recorder.start_ns if origin_ns is None else origin_ns
-    seen = {name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()}
-    nodes = seen if scaling is None else scaling.billed(seen, start_ns)
+    recorded = {
+        name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()
+    }
+    nodes = recorded if scaling is None else scaling.billed(recorded, start_ns)
     pods = from_records(recorder.records(), list(nodes), start_ns, trace)
-    return with_scaling(_results(pods, nodes, now_ns - start_ns, _faults(faults, start_ns), warnings, trace), scaling)
+    return with_scaling(_build_results(pods, nodes, now_ns - start_ns, _faults_table(faults, start_ns), warnings, trace), scaling)
 
 
 def with_scaling(results: Results, scaling: Scaling | None) -> Results:
@@ -65,19 +72,22 @@ def with_scaling(results: Results, scaling: Scaling | None) -> Results:
 
 
 def tabulate_replay(trace: Trace, attempts: Attempts, nodes: Sequence[Object] | Nodes, end_ns: int, warnings: Iterable[object]) -> Results:
-    """Return the results of a direct replay that ended ``end_ns`` after the trace's time 0. Nodes that change come as their states."""
+    """Return the results of a direct replay that ended ``end_ns`` after the start of the trace.
+
+    ``nodes`` is a list of Node objects if the nodes never changed, and otherwise the states of each node by name.
+    """
     states = nodes if isinstance(nodes, Mapping) else {node["metadata"]["name"]: [NodeState(0, node, True)] for node in nodes}
-    return _results(from_attempts(trace, attempts, list(states)), states, end_ns, _faults((), 0), warnings, trace)
+    return _build_results(from_attempts(trace, attempts, list(states)), states, end_ns, _faults_table((), 0), warnings, trace)
 
 
-def _results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnings: Iterable[object], trace: Trace | None) -> Results:
+def _build_results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnings: Iterable[object], trace: Trace | None) -> Results:
     begin_ns = 0
     if trace is not None and trace.job_count:  # the time before the first arrival is no part of the workload
         pods = since_arrival(pods, trace)
         begin_ns = int(pods.created_ns_A.min(initial=trace.arrival_ns_J[0]))
     history = NodeHistory(states, pods, begin_ns if begin_ns < end_ns else 0, end_ns)
     objects = [each[-1].node or next(state.node for state in reversed(each) if state.node) for each in states.values()]
-    nodes, series, notes = _nodes(states, objects, pods, history), _series(pods, history), list(map(str, warnings))
+    nodes, series, notes = _nodes_table(states, objects, pods, history), _series_table(pods, history), list(map(str, warnings))
     del history
     if 0 < (unpriced := nodes["price_per_hour"].count(None)) < len(nodes):
         notes.append(f"{unpriced:,} of {len(nodes):,} nodes have no price and count as free")
@@ -114,7 +124,7 @@ def _pod_columns(pods: PodColumns) -> dict[str, Any]:
     }
 
 
-def _nodes(states: Nodes, nodes: Sequence[Object], pods: PodColumns, history: NodeHistory) -> Table:
+def _nodes_table(states: Nodes, nodes: Sequence[Object], pods: PodColumns, history: NodeHistory) -> Table:
     prices = [price_of(node) for node in nodes]
     costs = history.integral(history.price_V[history.version_E]) / PRICE_SCALE / 3600
     columns: dict[str, Any] = {
@@ -140,13 +150,14 @@ def _fractions(parts: Any, wholes: Any) -> Any:
     return np.divide(parts, wholes, out=np.full(len(parts), np.nan), where=wholes != 0)
 
 
-def _series(pods: PodColumns, history: NodeHistory) -> Table:
+def _series_table(pods: PodColumns, history: NodeHistory) -> Table:
     time_ns_T, resources = history.time_ns_T, list(pods.amounts)
-    lost_RE = _stranded(pods, history)[:-1]
+    stranded_RE = _stranded(pods, history)[:-1]
     dequeued_ns_A = np.where(pods.bound_ns_A == NEVER, pods.ended_ns_A, pods.bound_ns_A)
     columns = {
         "time": time_ns_T / 1e9,
-        "pending_pods": _until(pods.created_ns_A, time_ns_T) - _until(dequeued_ns_A[dequeued_ns_A != NEVER], time_ns_T),
+        "pending_pods": _cumulative_counts(pods.created_ns_A, time_ns_T)
+        - _cumulative_counts(dequeued_ns_A[dequeued_ns_A != NEVER], time_ns_T),
         "bound_pods": history.total(history.allocated_RE[-1]).astype(np.int32),
         "nodes": history.total_of_nodes(history.present_V),
         "nodes_ready": history.total_of_nodes(history.ready_V),
@@ -155,23 +166,24 @@ def _series(pods: PodColumns, history: NodeHistory) -> Table:
     for name, size_V, used_E in zip(resources[:-1], history.allocatable_VR.T, history.allocated_RE):
         columns[f"{name}_allocatable"] = in_units(name, history.total_of_nodes(size_V))
         columns[f"{name}_allocated"] = in_units(name, history.total(used_E))
-        columns[f"{name}_stranded"] = in_units(name, history.total(lost_RE.pop(0)))
-    return Table(columns | _costs(history))
+        columns[f"{name}_stranded"] = in_units(name, history.total(stranded_RE.pop(0)))
+    return Table(columns | _cost_columns(history))
 
 
-def _until(events_ns: Any, time_ns_T: Any) -> Any:
-    """The number of events up to and including each of the times."""
+def _cumulative_counts(events_ns: Any, time_ns_T: Any) -> Any:
+    """Return the number of events up to and including each of the times."""
     return np.bincount(np.searchsorted(time_ns_T, np.sort(events_ns)), minlength=len(time_ns_T)).cumsum(dtype=np.int32)
 
 
 def _stranded(pods: PodColumns, history: NodeHistory) -> list[Any]:
-    counts_A = ~pods.daemon_A & ~pods.reason.where((PREEMPTED, SUSPENDED).__contains__)  # its replacement counts instead
-    requests_RA = [amount_A if counts_A.all() else amount_A[counts_A] for amount_A in pods.amounts.values()]
+    """Return the free capacity that the workload's Pods cannot use, by resource and node state."""
+    is_counted_A = ~pods.daemon_A & ~pods.reason.where((PREEMPTED, SUSPENDED).__contains__)  # replacements count instead
+    requests_RA = [amount_A if is_counted_A.all() else amount_A[is_counted_A] for amount_A in pods.amounts.values()]
     gpu = list(pods.amounts).index("gpu") if "gpu" in pods.amounts else None
     return stranded(history.allocatable_VR, history.version_E, history.allocated_RE, history.shared_GE, requests_RA, gpu)
 
 
-def _costs(history: NodeHistory) -> dict[str, Any]:
+def _cost_columns(history: NodeHistory) -> dict[str, Any]:
     columns = {}
     if history.price_V.any():
         price_E = history.price_V[history.version_E]
@@ -181,7 +193,7 @@ def _costs(history: NodeHistory) -> dict[str, Any]:
     return columns
 
 
-def _faults(log: Iterable["Entry"], start_ns: int) -> Table:
+def _faults_table(log: Iterable["Entry"], start_ns: int) -> Table:
     entries = list(log)
     begun = [entry for entry in entries if entry.what == "begins"]
     ended_ns = {entry.number: entry.time_ns for entry in entries if entry.what == "ends"}
