@@ -1,4 +1,8 @@
-"""Servers: the engine's pure rooms behind sockets, files and the wall clock. Upstream clients cannot tell the difference.
+"""The network servers, which put the simulated components behind real sockets and files, so that unmodified clients can use them.
 
-``http`` HTTP/1.1, HTTP/2 and WebSocket as bytes in and bytes out · ``etcd`` an etcd member.
+- ``apiserver``: the HTTPS API server of ``kubesim serve``. ``embedded`` runs it in a thread, and ``http_client`` is a small client for it.
+- ``etcd``: the etcd server of ``kubesim etcd``.
+- ``envtest``: a replacement for the binaries of controller-runtime's envtest.
+- ``operators`` and ``programs``: run the user's operators and programs against a simulated cluster.
+- ``http`` and ``datadir``: the wire protocols and the on-disk storage that these servers use.
 """

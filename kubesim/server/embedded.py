@@ -1,7 +1,7 @@
-"""A served cluster inside the caller's process. The API server runs in a thread, and the caller controls its clock and faults.
+"""An HTTPS API server inside the caller's process, for tests of clients and operators. The caller controls its clock and faults.
 
-For tests of clients and operators (``kubesim.testing.plugin`` makes a fixture of it). The thread has an event loop of its own; everything
-that touches the cluster happens there (``call``), so that the caller needs no locks.
+``kubesim.testing.plugin`` provides it as a pytest fixture. The server runs in a thread with its own asyncio loop. Everything that touches
+the cluster runs in that thread, through ``Embedded.call``, so the caller needs no locks.
 """
 
 import asyncio
@@ -36,11 +36,11 @@ START_SECONDS_MAX = 60.0
 STOP_SECONDS_MAX = 10.0
 PATIENCE_SECONDS = 20.0
 POLL_SECONDS = 0.002
-REACTION_SECONDS = 0.005
+REACTION_SECONDS = 0.005  # the real time that clients get to react to a watch event before the clock moves on
 
 
 class _WouldDeadlock(RuntimeError):
-    """A client was used in the server's own thread."""
+    """Raised when an HTTP client is used in the server's own thread, where the response could never arrive."""
 
 
 class Embedded:
@@ -81,20 +81,20 @@ class Embedded:
         if not isinstance(nodes, int | str | Path):
             options["nodes"] = make_nodes(nodes)
             nodes = len(options["nodes"])
-        self._own_home = home is None
+        self._is_home_temporary = home is None
         self.home = Path(tempfile.mkdtemp(prefix="kubesim-")) if home is None else home
         values = {"port": 0, "cert_dir": str(self.home / "pki"), "kubeconfig": str(self.home / "kubeconfig"), **flags}
         self._process = Process(Flags(nodes=str(nodes), seed=seed, time=time, cluster=options, **values), manifests)
         self._loop: asyncio.AbstractEventLoop
-        self._is_ready: concurrent.futures.Future[None] = concurrent.futures.Future()
-        self._clients: list[Callable[[], object]] = []
-        self._operators: list[Any] = []  # ServedKopf, whose module needs kopf
+        self._startup: concurrent.futures.Future[None] = concurrent.futures.Future()
+        self._client_closers: list[Callable[[], object]] = []
+        self._operators: list[Any] = []  # ServedKopf objects; that class cannot be imported unless kopf is installed
         self._thread = threading.Thread(target=self._run, name="kubesim", daemon=True)
         self._thread.start()
         try:
-            self._is_ready.result(START_SECONDS_MAX)
+            self._startup.result(START_SECONDS_MAX)
         except BaseException:
-            self._clean()
+            self._remove_temporary_home()
             raise
         self.kubeconfig = self._process.kubeconfig_path
         self.url = self._process.url
@@ -104,7 +104,7 @@ class Embedded:
     def __repr__(self) -> str:
         return f"<Embedded: {self._process.url if self.is_running else 'closed'}>"
 
-    # -- the thread
+    # -- the server's thread
 
     def _run(self) -> None:
         try:
@@ -112,33 +112,35 @@ class Embedded:
                 self._loop = runner.get_loop()
                 runner.run(self._process.run(self._on_ready))
         except BaseException as error:
-            if not self._is_ready.done():
-                self._is_ready.set_exception(error)
+            if not self._startup.done():
+                self._startup.set_exception(error)
                 return
             raise
         finally:
             self._process.close()
 
     def _on_ready(self) -> None:
-        self._is_ready.set_result(None)
+        self._startup.set_result(None)
 
     def call(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a function in the server's thread and return what it returns."""
-        if threading.current_thread() is self._thread or self._is_called_by_function():  # the server's loop waits for the caller
+        # In these two cases, the server's loop is blocked until the caller returns, so the function must run directly.
+        if threading.current_thread() is self._thread or self._is_called_by_spawned_function():
             return function(*arguments, **options)
 
-        async def called() -> T:
+        async def run_in_loop() -> T:
             result = function(*arguments, **options)
-            if self._has_controllers:  # here, so that the caller gets their errors
+            if self._has_controllers:  # run their due events now, so that the caller gets their errors
                 kernel = self._process.guest.kernel
                 kernel.run_due(kernel.now_ns)
             self._process.guest.wake()
             return result
 
-        return self.wait(called())
+        return self.wait(run_in_loop())
 
     @property
     def _has_controllers(self) -> bool:
+        """Whether any of the user's controllers run. This avoids creating the supervisor, which is a cached property."""
         return "supervisor" in vars(self._process) and bool(self._process.supervisor.controllers)
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
@@ -151,10 +153,11 @@ class Embedded:
         return result
 
     def _check_operators(self) -> None:
+        """Raise if an operator has exited or hangs."""
         for operator in [*self._operators]:
             operator.check()
 
-    def _guard(self, client: Any, method: str) -> None:
+    def _forbid_in_server_thread(self, client: Any, method: str) -> None:
         """Make a client's method raise in the server's thread, which cannot respond while it waits."""
         send = getattr(client, method)
 
@@ -165,15 +168,15 @@ class Embedded:
 
         setattr(client, method, guarded)
 
-    # -- what a test asks for
+    # -- clients, operators and waiting
 
     @property
     def client(self) -> Client:
         """A small client of the API, as the administrator: ``client.get("/api/v1/pods")``."""
         if not hasattr(self, "_client"):
             self._client = Client.of(self.kubeconfig)
-            self._guard(self._client, "request")
-            self._clients.append(self._client.close)
+            self._forbid_in_server_thread(self._client, "request")
+            self._client_closers.append(self._client.close)
         return self._client
 
     @property
@@ -183,8 +186,8 @@ class Embedded:
             from kubernetes import config
 
             self._api_client = config.new_client_from_config(str(self.kubeconfig))
-            self._guard(self._api_client, "call_api")
-            self._clients.append(self._api_client.close)
+            self._forbid_in_server_thread(self._api_client, "call_api")
+            self._client_closers.append(self._api_client.close)
         return self._api_client
 
     def kubeconfig_for(self, user: str, groups: Sequence[str] = ("system:masters",)) -> Path:
@@ -212,22 +215,23 @@ class Embedded:
         try:
             self.call(operator.supervisor.add, operator)
             self.call(operator.poll)
-            self._repeat(operator.has_started, operator.timeout)
+            self._poll_until(operator.has_started, operator.timeout)
             assert operator.runtime is not None
             yield operator.runtime.main.thread
         finally:
             self._operators.remove(operator)
             try:
-                self._repeat(operator.has_stopped, STOP_SECONDS_MAX)
+                self._poll_until(operator.has_stopped, STOP_SECONDS_MAX)
             finally:
                 self.call(operator.supervisor.remove, operator.name)
         operator.check()
 
-    def _is_called_by_function(self) -> bool:
+    def _is_called_by_spawned_function(self) -> bool:
         """Whether the caller is a function that was spawned on the served cluster."""
         return current.thread is not None and calling_process(self._process.supervisor) is not None
 
-    def _repeat(self, is_done: Callable[[float], bool], seconds: float) -> None:
+    def _poll_until(self, is_done: Callable[[float], bool], seconds: float) -> None:
+        """Call ``is_done(deadline)`` in the server's thread until it returns True. ``is_done`` must enforce the deadline."""
         deadline = monotonic() + seconds
         while not self.call(is_done, deadline):
             sleep(POLL_SECONDS)
@@ -246,12 +250,12 @@ class Embedded:
             NotConverged: The condition does not hold by then.
         """
         cluster = self._cluster
-        test = self.call(condition, cluster.apiserver, what) if isinstance(what, str) else partial(what, cluster)
+        is_met = self.call(condition, cluster.apiserver, what) if isinstance(what, str) else partial(what, cluster)
         name = what if isinstance(what, str) else "the condition"
         timeout_ns = duration_ns("timeout", timeout)
         end_ns, deadline = cluster.kernel.now_ns + timeout_ns, self._loop.time() + patience
         try:
-            is_reached = self.wait(self._wait_for(test, end_ns, deadline))
+            is_reached = self.wait(self._wait_for(is_met, end_ns, deadline))
         except _WouldDeadlock:
             if isinstance(what, str):
                 raise
@@ -262,58 +266,65 @@ class Embedded:
             raise NotConverged(message, self.call(cluster.waits))
         return self
 
-    def _wait_in_caller(self, test: Callable[[Any], bool], end_ns: int, deadline: float) -> bool:
-        """Evaluate a condition that sends requests in the caller's thread, again after each write."""
+    def _wait_in_caller(self, is_met: Callable[[Any], bool], end_ns: int, deadline: float) -> bool:
+        """Wait for a condition that sends HTTP requests. It is evaluated in the caller's thread, again after each write."""
         store = self._cluster.parts.store
-        seen = store.revision
+        seen_revision = store.revision
 
         def has_changed() -> bool:
-            return store.revision != seen
+            return store.revision != seen_revision
 
-        while not test(self.cluster):
+        while not is_met(self.cluster):
             if self._loop.time() >= deadline:  # the condition's own writes must not prolong the wait
-                seen = store.revision
+                seen_revision = store.revision
             if not self.wait(self._wait_for(has_changed, end_ns, deadline)):
-                return test(self.cluster)
-            seen = store.revision
+                return is_met(self.cluster)
+            seen_revision = store.revision
         return True
 
-    async def _wait_for(self, test: Callable[[], bool], end_ns: int, deadline: float) -> bool:
-        kernel, app, driver = self._process.guest.kernel, self._process.app, self._process.guest
-        while not test():
+    async def _wait_for(self, is_met: Callable[[], bool], end_ns: int, deadline: float) -> bool:
+        """Wait in the server's loop until ``is_met()``, and return whether it became true.
+
+        ``end_ns`` is the limit in virtual time. Once the real time ``deadline`` has passed, an idle cluster's clock advances to ``end_ns``.
+        """
+        driver = self._process.guest
+        kernel = driver.kernel
+        app = self._process.app
+        while not is_met():
             self._check_operators()
             if kernel.now_ns >= end_ns and not isinstance(driver, Stepped):
                 return False
-            next_ns = kernel.next_time()
-            awaits_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
-            if isinstance(driver, Stepped) and (awaits_timers or not kernel.quiet) and 0 <= next_ns <= end_ns:
-                await driver.advance(max(next_ns - kernel.now_ns, 0), test)
-                if app.is_telling:
-                    await self._calm(deadline)
+            next_ns = kernel.next_time()  # negative if no event is scheduled
+            controllers_need_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
+            if isinstance(driver, Stepped) and (controllers_need_timers or not kernel.quiet) and 0 <= next_ns <= end_ns:
+                await driver.advance(max(next_ns - kernel.now_ns, 0), is_met)
+                if app.has_pending_watch_events:
+                    await self._wait_for_idle_clients(deadline)
             elif self._loop.time() >= deadline:
-                return await driver.advance(max(end_ns - kernel.now_ns, 0), test)
+                return await driver.advance(max(end_ns - kernel.now_ns, 0), is_met)
             else:
                 await asyncio.sleep(POLL_SECONDS)
         return True
 
-    async def _calm(self, deadline: float) -> None:
-        """Wait until clients that have just been told something ask for nothing more."""
-        app, answered = self._process.app, -1
-        while app.requests.answered_count != answered and self._loop.time() < deadline:
-            answered = app.requests.answered_count
+    async def _wait_for_idle_clients(self, deadline: float) -> None:
+        """Wait until no request has completed for ``REACTION_SECONDS``, or until ``deadline``."""
+        app = self._process.app
+        last_count = -1
+        while app.requests.completed_count != last_count and self._loop.time() < deadline:
+            last_count = app.requests.completed_count
             await asyncio.sleep(REACTION_SECONDS)
 
     @property
     def _cluster(self) -> Cluster:
         return self.call(lambda: self._process.cluster)
 
-    # -- the end
+    # -- shutdown
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        """Close."""
+        """Stop the server."""
         self.close()
 
     @property
@@ -323,18 +334,18 @@ class Embedded:
 
     def close(self) -> None:
         """Stop the server and its thread. Can be called twice."""
-        for close in self._clients:
+        for close in self._client_closers:
             close()
-        self._clients = []
+        self._client_closers = []
         if self._thread.is_alive():
             if self._has_controllers:
                 self.call(self._process.supervisor.close)
             self._loop.call_soon_threadsafe(self._process.server.end)
             self._thread.join()
-        self._clean()
+        self._remove_temporary_home()
 
-    def _clean(self) -> None:
-        if self._own_home:
+    def _remove_temporary_home(self) -> None:
+        if self._is_home_temporary:
             shutil.rmtree(self.home, ignore_errors=True)
 
 
@@ -369,7 +380,7 @@ class ClusterInThread:
 
 
 class FaultsInThread:
-    """The faults of the API: ``add("conflict", resource="configmaps", times=2)``, ``random(rate=0.1)``, ``clear()``."""
+    """Injects faults into an ``Embedded`` server: ``add("conflict", resource="configmaps", times=2)``, ``random(rate=0.1)``."""
 
     def __init__(self, served: Embedded) -> None:
         self._served = served
@@ -378,7 +389,11 @@ class FaultsInThread:
         return f"<the faults of {self._served!r}>"
 
     def add(self, kind: str, **fields: Any) -> Any:
-        """Add a fault of any kind. A plain API fault is returned with its ``hits``; any other gives its number. Raises ValueError."""
+        """Add a fault of any kind. Raises ValueError if it is invalid.
+
+        For an API fault without a schedule, return the fault, whose ``hits`` counts the affected requests. Otherwise return the fault's
+        number.
+        """
         return self.read({"kind": kind, **fields})[0]
 
     def read(self, document: Any) -> list[Fault]:

@@ -1,6 +1,6 @@
-"""A small client of a Kubernetes API for tests: JSON in, JSON out, watches line by line. The standard library and a kubeconfig, no more.
+"""A small JSON client of the Kubernetes API for tests, built on the standard library. ``Embedded.client`` is an instance of it.
 
-The official client takes a second to import; a test that wants to be over in a few milliseconds takes this one.
+It exists because the official client takes a second to import, which is too long for a test that runs in a few milliseconds.
 """
 
 import base64
@@ -25,7 +25,7 @@ TIMEOUT_SECONDS = 30.0
 
 
 class Client:
-    """One connection to a server, as a kubeconfig's user. Answers of 400 and more are raised as ApiError."""
+    """One connection to an API server. A response with status 400 or higher is raised as ApiError."""
 
     def __init__(self, url: str, context: ssl.SSLContext | None = None, token: str = "", timeout: float = TIMEOUT_SECONDS) -> None:
         self._address = urlsplit(url).netloc
@@ -38,15 +38,15 @@ class Client:
 
     @classmethod
     def of(cls, kubeconfig: Path | str, **options: Any) -> Self:
-        """A client of the current context of a kubeconfig with embedded certificates or a token. Raises OSError."""
+        """Create a client for the current context of a kubeconfig, whose certificates must be inline. Raises OSError."""
         document = next(read_documents(Path(kubeconfig).read_text())).value
         context = next(each["context"] for each in document["contexts"] if each["name"] == document["current-context"])
         cluster = next(each["cluster"] for each in document["clusters"] if each["name"] == context["cluster"])
         user = next(each["user"] for each in document["users"] if each["name"] == context["user"])
-        tls = ssl.create_default_context(cadata=_text(cluster["certificate-authority-data"]))
+        tls = ssl.create_default_context(cadata=_decode_base64(cluster["certificate-authority-data"]))
         if "client-certificate-data" in user:
             with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:  # the ssl module reads certificates from files only
-                file.write(_text(user["client-certificate-data"]) + _text(user["client-key-data"]))
+                file.write(_decode_base64(user["client-certificate-data"]) + _decode_base64(user["client-key-data"]))
                 file.flush()
                 tls.load_cert_chain(file.name)
         return cls(cluster["server"], tls, user.get("token", ""), **options)
@@ -57,53 +57,53 @@ class Client:
         return http.client.HTTPSConnection(self._address, context=self._context, timeout=self._timeout)
 
     def request(self, method: str, path: str, body: Any = None, content_type: str = "application/json") -> Any:
-        """Send a request; return the JSON of the answer. Raises ApiError, OSError, http.client.HTTPException."""
-        answer = self._send(self._connection, method, path, body, content_type)
-        return json.loads(answer.read() or b"null")
+        """Send a request and return the parsed JSON of the response. Raises ApiError, OSError, http.client.HTTPException."""
+        response = self._send(self._connection, method, path, body, content_type)
+        return json.loads(response.read() or b"null")
 
     def _send(self, connection: Any, method: str, path: str, body: Any, content_type: str) -> http.client.HTTPResponse:
         headers = self._headers if body is None else {**self._headers, "Content-Type": content_type}
         try:
             connection.request(method, path, None if body is None else json.dumps(body).encode(), headers)
-            answer: http.client.HTTPResponse = connection.getresponse()
+            response: http.client.HTTPResponse = connection.getresponse()
         except (OSError, http.client.HTTPException):
             connection.close()  # the next request opens it anew
             raise
-        if answer.status >= 400:
-            data = answer.read()
+        if response.status >= 400:
+            data = response.read()
             try:
                 status = json.loads(data)
-                raise ApiError(answer.status, status.get("reason", ""), status.get("message", ""), status.get("details") or {})
+                raise ApiError(response.status, status.get("reason", ""), status.get("message", ""), status.get("details") or {})
             except (ValueError, AttributeError):
-                raise ApiError(answer.status, "", data.decode("utf-8", "replace"), {}) from None
-        return answer
+                raise ApiError(response.status, "", data.decode("utf-8", "replace"), {}) from None
+        return response
 
     def get(self, path: str) -> Any:
-        """Read an object or a list. Raises as ``request``."""
+        """Read an object or a list."""
         return self.request("GET", path)
 
     def post(self, path: str, body: Any = None) -> Any:
-        """Create an object. Raises as ``request``."""
+        """Create an object."""
         return self.request("POST", path, body)
 
     def put(self, path: str, body: Any) -> Any:
-        """Replace an object. Raises as ``request``."""
+        """Replace an object."""
         return self.request("PUT", path, body)
 
     def patch(self, path: str, body: Any, patch_type: str = "merge") -> Any:
-        """Patch an object: merge, strategic, json or apply. Raises as ``request``, KeyError for another type."""
+        """Patch an object. ``patch_type`` is merge, strategic, json or apply; any other raises KeyError."""
         return self.request("PATCH", path, body, CONTENT_TYPES[patch_type])
 
     def delete(self, path: str, body: Any = None) -> Any:
-        """Delete an object or a collection. Raises as ``request``."""
+        """Delete an object or a collection."""
         return self.request("DELETE", path, body)
 
     def watch(self, path: str) -> "Events":
-        """Open a watch on a connection of its own; iterate over its events until the server ends it. Raises as ``request``."""
+        """Open a watch on a separate connection. The result yields events until the server ends the watch."""
         connection = self._connect()
-        joint = "&" if "?" in path else "?"
+        separator = "&" if "?" in path else "?"
         try:
-            return Events(connection, self._send(connection, "GET", f"{path}{joint}watch=true", None, ""))
+            return Events(connection, self._send(connection, "GET", f"{path}{separator}watch=true", None, ""))
         except BaseException:
             connection.close()
             raise
@@ -114,18 +114,18 @@ class Client:
 
 
 class Events:
-    """An open watch: an iterator of events, to be closed."""
+    """An iterator over the events of an open watch. Close it if you stop before the end."""
 
-    def __init__(self, connection: http.client.HTTPConnection, answer: http.client.HTTPResponse) -> None:
+    def __init__(self, connection: http.client.HTTPConnection, response: http.client.HTTPResponse) -> None:
         self._connection = connection
-        self._answer = answer
+        self._response = response
 
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> dict[str, Any]:
         """The next event. Raises StopIteration when the server has ended the watch."""
-        line = self._answer.readline()
+        line = self._response.readline()
         if not line:
             self.close()
             raise StopIteration
@@ -133,10 +133,10 @@ class Events:
         return event
 
     def close(self) -> None:
-        """Watch no longer."""
-        self._answer.close()
+        """Stop watching and close the connection."""
+        self._response.close()
         self._connection.close()
 
 
-def _text(data: str) -> str:
+def _decode_base64(data: str) -> str:
     return base64.b64decode(data).decode()

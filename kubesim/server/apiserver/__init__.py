@@ -1,1 +1,4 @@
-"""The apiserver over HTTP: an ASGI application in front of ``kubesim.apiserver``, and the process around it."""
+"""The HTTPS server of ``kubesim serve``, which exposes the in-memory apiserver (``kubesim.apiserver``) to real clients.
+
+``process.py`` builds and runs the server. ``app.py`` is the ASGI application that handles each request.
+"""

@@ -1,6 +1,9 @@
-"""Dynamic admission for requests that store nothing: connections (exec, attach), tokens and reviews.
+"""Run admission webhooks and policies on the requests that store nothing: connections (such as exec and attach), tokens and reviews.
 
-Webhooks and policies see a connection's query options as an object, and may mutate it.
+Ordinary writes are admitted inside ``kubesim.apiserver``. These requests never get there, so the HTTP layer admits them here. Webhooks and
+policies see a connection's query options as an object, and may mutate it.
+
+``Suspended`` means that a webhook has yet to respond. The HTTP request (``Call``) is handled again from the start when it has.
 
 Upstream: apiserver/pkg/endpoints/handlers (rest.go: ConnectResource, create.go), pkg/apis/core/v1 (the options and their defaults).
 """
@@ -19,61 +22,62 @@ from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.server.apiserver.watching import is_true
 from kubesim.types import Object
 
-CONNECTIONS = ("exec", "attach", "portforward", "proxy")
-STREAMS = {"stdin": False, "stdout": True, "stderr": True, "tty": False}  # stream -> default
+CONNECTIONS = ("exec", "attach", "portforward", "proxy")  # the subresources whose admission operation is CONNECT
+STREAM_DEFAULTS = {"stdin": False, "stdout": True, "stderr": True, "tty": False}  # whether each option is on if the query omits it
 
 
 def operation_of(server: ApiServer, call: Call, operation: str, body: Object) -> Operation:
-    """The admission operation for a call's resource and body."""
+    """Build the input of webhooks and policies for an HTTP request. ``operation`` is CREATE or CONNECT."""
     assert call.route is not None
     target, route = call.target, call.route
     resource = server.registry.by_name.get(route.resource)
     if resource is None:  # a review, which is not stored
         schema = SCHEMAS.get((route.api_version, route.kind), "")
         resource = Resource(Kind(route.group, route.version, route.kind, route.plural, namespaced=route.namespaced, schema=schema), "")
-    known = {"userInfo": call.user.info, "warnings": call.warnings, "dryRun": call.is_dry}
+    request_options = {"userInfo": call.user.info, "warnings": call.warnings, "dryRun": call.is_dry_run}
     namespace = target.namespace if resource.namespaced else ""
-    request = Request(operation.lower(), resource.name, namespace, target.name, None, target.subresource, known, call.user.name)
+    request = Request(operation.lower(), resource.name, namespace, target.name, None, target.subresource, request_options, call.user.name)
     return Operation(operation, resource, request, body, None)
 
 
-def settled(server: ApiServer, call: Call, questions: Generator[Any, Any, Any]) -> Any:
-    """Run an admission generator to completion, at most once per call. Raises ApiError, Suspended."""
-    return call.once(server.go_on, questions, None)
+def run_admission(server: ApiServer, call: Call, admission: Generator[Any, Any, Any]) -> Any:
+    """Return the result of an admission generator, which runs only once even if the request restarts. Raises ApiError, Suspended."""
+    return call.run_once(server.go_on, admission, None)
 
 
-def admitted(server: ApiServer, call: Call, operation: str, body: Object) -> Object:
-    """The body after all configured webhooks and policies have admitted it. Raises ApiError, Suspended."""
+def admit_body(server: ApiServer, call: Call, operation: str, body: Object) -> Object:
+    """Pass a body through all webhooks and policies, and return it with their mutations. Raises ApiError, Suspended."""
     if not server.dynamic.is_on:
         return body
-    asked = operation_of(server, call, operation, body)
+    admission_input = operation_of(server, call, operation, body)
 
-    def questions() -> Generator[Any, Any, Object]:
-        yield from server.dynamic.admit(asked)
-        return dict(asked.obj)
+    def admit() -> Generator[Any, Any, Object]:
+        yield from server.dynamic.admit(admission_input)
+        return dict(admission_input.obj)
 
-    found: Object = settled(server, call, questions())
-    return found
+    result: Object = run_admission(server, call, admit())
+    return result
 
 
-def connected(server: ApiServer, call: Call) -> Object:
+def admit_connection(server: ApiServer, call: Call) -> Object:
     """Admit a connection and return its options. Raises ApiError, Suspended."""
-    return admitted(server, call, CONNECT, options_of(call))
+    return admit_body(server, call, CONNECT, options_of(call))
 
 
 def options_of(call: Call) -> Object:
-    """A connection's query options as an object, serialized as in Go."""
+    """Convert a connection's query parameters to an options object, such as PodExecOptions. As in Go, empty fields are omitted."""
     target, query = call.target, parse_qs(call.uri.partition("?")[2], keep_blank_values=True)
     if target.subresource == "proxy":
-        rest = "/".join(target.parts[3:])
+        proxy_path = "/".join(target.parts[3:])
         kind = {"pods": "Pod", "services": "Service", "nodes": "Node"}[target.resource]
-        return {"kind": f"{kind}ProxyOptions", "apiVersion": "v1", **({"path": rest} if rest else {})}
+        return {"kind": f"{kind}ProxyOptions", "apiVersion": "v1", **({"path": proxy_path} if proxy_path else {})}
     if target.subresource == "portforward":
         ports = [int(port) for port in query.get("ports", ()) if port.isdecimal()]
         return {"kind": "PodPortForwardOptions", "apiVersion": "v1", **({"ports": ports} if ports else {})}
     options: Object = {"kind": f"Pod{target.subresource.capitalize()}Options", "apiVersion": "v1"}
-    for name, is_meant in STREAMS.items():
-        if is_true(query[name][0]) if name in query else is_meant:
+    for name, default in STREAM_DEFAULTS.items():
+        is_on = is_true(query[name][0]) if name in query else default
+        if is_on:
             options[name] = True
     if container := query.get("container", [""])[0]:
         options["container"] = container

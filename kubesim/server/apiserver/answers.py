@@ -1,4 +1,4 @@
-"""HTTP responses, before they are written to a connection."""
+"""The values that the API server's HTTP handlers return. ``app.py`` writes them to the connection."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
@@ -6,7 +6,7 @@ from typing import NamedTuple
 TEXT = "text/plain; charset=utf-8"
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """A complete response. ``headers`` excludes Content-Type and Content-Length."""
 
     status: int
@@ -15,18 +15,21 @@ class Answer(NamedTuple):
     headers: Sequence[tuple[str, str]] = ()
 
 
-class Broken:
-    """A dropped connection instead of a response. ``abort`` is None if there is no connection to drop."""
+class DroppedConnection:
+    """Returned in place of a response when an injected fault drops the connection.
+
+    ``abort`` is the function that drops it, or None if the request did not come over a socket.
+    """
 
     def __init__(self, abort: Callable[[], object] | None) -> None:
         self._abort = abort
 
     def abort(self) -> None:
-        """Break the connection."""
+        """Drop the connection."""
         if self._abort is not None:
             self._abort()
 
 
-def text(body: str, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Answer:
+def text_response(body: str, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Response:
     """A plain text response."""
-    return Answer(status, body.encode(), TEXT, headers)
+    return Response(status, body.encode(), TEXT, headers)

@@ -1,4 +1,4 @@
-"""The audit log: one JSON line for each stage of each request that the audit policy selects.
+"""The API server's audit log: one JSON line for each stage of each HTTP request (``Call``) that the audit policy selects.
 
 Levels, stages, rules and events are those of audit.k8s.io/v1. As upstream, nothing is logged without a policy. Events are written in the
 order they happen, each with one write, so that a killed server leaves whole lines.
@@ -23,14 +23,15 @@ from kubesim.types import Object
 API_VERSION = "audit.k8s.io/v1"
 NONE, METADATA, REQUEST, REQUEST_RESPONSE = LEVELS = ("None", "Metadata", "Request", "RequestResponse")
 RECEIVED, STARTED, COMPLETE, PANIC = STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
-OMISSIONS = {"omitManagedFields": bool, "omitStages": list_of(STAGES)}
+# The schema of a policy file.
+OMIT_FIELDS = {"omitManagedFields": bool, "omitStages": list_of(STAGES)}
 RESOURCE = checker.Record({"group": str, "resourceNames": list[str], "resources": list[str]})
-FILTERS = dict.fromkeys(("namespaces", "nonResourceURLs", "userGroups", "users", "verbs"), list[str])
-RULE = checker.Record({"level": LEVELS, "resources": list_of(RESOURCE), **FILTERS, **OMISSIONS}, ("level",))
+FILTER_FIELDS = dict.fromkeys(("namespaces", "nonResourceURLs", "userGroups", "users", "verbs"), list[str])
+RULE = checker.Record({"level": LEVELS, "resources": list_of(RESOURCE), **FILTER_FIELDS, **OMIT_FIELDS}, ("level",))
 POLICY = checker.Record(
-    {"apiVersion": (API_VERSION,), "kind": ("Policy",), "metadata": dict, "rules": list_of(RULE), **OMISSIONS}, ("apiVersion", "kind")
+    {"apiVersion": (API_VERSION,), "kind": ("Policy",), "metadata": dict, "rules": list_of(RULE), **OMIT_FIELDS}, ("apiVersion", "kind")
 )
-LINE_BYTES_MAX = 1 << 20  # of a body in an event; a longer one is left out
+LOGGED_BODY_BYTES_MAX = 1 << 20  # a longer request or response body is left out of the event
 
 
 class Rule(NamedTuple):
@@ -59,11 +60,11 @@ class Record(NamedTuple):
     level: str
     omitted_stages: frozenset[str]
     omits_managed_fields: bool
-    event: Object
+    event: Object  # the fields that the events of all stages share
 
 
 def read_policy(path: str) -> Policy:
-    """The policy in a file. Raises ValueError naming file, field, value and expectation."""
+    """Read a policy file. Raises ValueError with the file, the field, its value and what was expected."""
     try:
         document = load_document(path)
         return policy_of(document.value, Checker(path, document))
@@ -72,7 +73,7 @@ def read_policy(path: str) -> Policy:
 
 
 def policy_of(document: Any, problems: Checker | None = None) -> Policy:
-    """A Policy from its object. Raises ValueError."""
+    """Validate and parse a Policy object. ``problems`` collects the validation errors. Raises ValueError."""
     problems = problems or Checker()
     policy = problems.record("", document, POLICY) or {}
     if policy and not policy.get("rules"):
@@ -81,10 +82,10 @@ def policy_of(document: Any, problems: Checker | None = None) -> Policy:
         if rule.get("nonResourceURLs") and (rule.get("resources") or rule.get("namespaces")):
             problems.complain(f"rules[{index}].nonResourceURLs", "expected either these or resources and namespaces")
     problems.finish()
-    return Policy([_rule(rule, policy) for rule in policy["rules"]])
+    return Policy([_parse_rule(rule, policy) for rule in policy["rules"]])
 
 
-def _rule(rule: Object, policy: Object) -> Rule:
+def _parse_rule(rule: Object, policy: Object) -> Rule:
     return Rule(
         level=rule["level"],
         users=rule.get("users", []),
@@ -108,43 +109,43 @@ def fits(rule: Rule, call: Call) -> bool:
     if rule.verbs and target.verb not in rule.verbs:
         return False
     if rule.namespaces or rule.resources:
-        return target.is_resource and _fits_resource(rule, call)
+        return target.is_resource and _resource_matches(rule, call)
     if rule.paths:
         path = unquote(call.path)
         return not target.is_resource and any(path == each or (each.endswith("*") and path.startswith(each[:-1])) for each in rule.paths)
     return True
 
 
-def _fits_resource(rule: Rule, call: Call) -> bool:
+def _resource_matches(rule: Rule, call: Call) -> bool:
     target = call.target
     if rule.namespaces and target.namespace not in rule.namespaces:
         return False
-    combined = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
+    full_name = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
     for each in rule.resources:
         if each.get("group", "") != target.group:
             continue
-        names, kinds = each.get("resourceNames") or (), each.get("resources") or ()
-        wanted = ("*", combined, f"{target.resource}/*", *((f"*/{target.subresource}",) if target.subresource else ()))
-        if not kinds:
+        names, patterns = each.get("resourceNames") or (), each.get("resources") or ()
+        matching_patterns = ("*", full_name, f"{target.resource}/*", *((f"*/{target.subresource}",) if target.subresource else ()))
+        if not patterns:
             return True
-        if any(kind in wanted for kind in kinds) and (not names or target.name in names):
+        if any(pattern in matching_patterns for pattern in patterns) and (not names or target.name in names):
             return True
     return not rule.resources
 
 
 class Audit:
-    """The log of one server: events of its requests by a policy, to a file or, by ``-``, to standard output."""
+    """Writes the audit events that a policy selects to the file ``path``, or to standard output if ``path`` is ``-``."""
 
     def __init__(self, policy: Policy, path: str, now_ns: Callable[[], int], new_id: Callable[[], str]) -> None:
         self._policy = policy
         self._now_ns = now_ns
         self._new_id = new_id
-        self._is_standard = path == "-"
-        self._file: Any = sys.stdout.buffer if self._is_standard else open(path, "ab")  # noqa: SIM115
+        self._is_stdout = path == "-"
+        self._file: Any = sys.stdout.buffer if self._is_stdout else open(path, "ab")  # noqa: SIM115
 
     def close(self) -> None:
         """Close the file."""
-        if not self._is_standard:
+        if not self._is_stdout:
             self._file.close()
 
     def received(self, call: Call) -> Record:
@@ -163,11 +164,11 @@ class Audit:
         if call.headers.get("user-agent"):
             event["userAgent"] = call.headers["user-agent"]
         if target.is_resource:
-            named = (
+            reference_fields = (
                 ("resource", target.resource), ("namespace", target.namespace), ("name", target.name), ("apiGroup", target.group),
                 ("apiVersion", target.version), ("subresource", target.subresource),
             )  # fmt: skip
-            event["objectRef"] = {key: value for key, value in named if value}
+            event["objectRef"] = {key: value for key, value in reference_fields if value}
         event["requestReceivedTimestamp"] = now
         record = Record(rule.level, rule.omitted_stages, rule.omits_managed_fields, event)
         self._write(record, RECEIVED, event)
@@ -176,29 +177,29 @@ class Audit:
     def started(self, call: Call, record: Record) -> None:
         """Log the start of a long-running response (stage ResponseStarted)."""
         if record.level != NONE:
-            self._write(record, STARTED, {**record.event, "responseStatus": {"metadata": {}, "code": 200}, **_decided(call)})
+            self._write(record, STARTED, {**record.event, "responseStatus": {"metadata": {}, "code": 200}, **_decision_annotations(call)})
 
     def complete(self, call: Call, record: Record, status: int, body: bytes = b"", stage: str = COMPLETE) -> None:
         """Log the end of a response (stage ResponseComplete)."""
         if record.level == NONE:
             return
         event = dict(record.event)
-        answer = _json(body) if status >= 400 or record.level == REQUEST_RESPONSE else None
-        told: Object = {"metadata": {}, "code": status}
-        if status >= 400 and isinstance(answer, dict) and answer.get("kind") == "Status":
-            told = {
+        response_body = _parse_body(body) if status >= 400 or record.level == REQUEST_RESPONSE else None
+        response_status: Object = {"metadata": {}, "code": status}
+        if status >= 400 and isinstance(response_body, dict) and response_body.get("kind") == "Status":
+            response_status = {
                 "metadata": {},
-                **{key: answer[key] for key in ("status", "message", "reason", "details") if key in answer},
+                **{key: response_body[key] for key in ("status", "message", "reason", "details") if key in response_body},
                 "code": status,
             }
-        event["responseStatus"] = told
+        event["responseStatus"] = response_status
         is_body_wanted = record.level in (REQUEST, REQUEST_RESPONSE) and call.target.is_resource
-        sent = _json(call.body) if is_body_wanted else None
-        if sent is not None:
-            event["requestObject"] = _shown(sent, record)
-        if record.level == REQUEST_RESPONSE and answer is not None and call.target.is_resource:
-            event["responseObject"] = _shown(answer, record)
-        self._write(record, stage, {**event, **_decided(call)})
+        request_body = _parse_body(call.body) if is_body_wanted else None
+        if request_body is not None:
+            event["requestObject"] = _body_to_log(request_body, record)
+        if record.level == REQUEST_RESPONSE and response_body is not None and call.target.is_resource:
+            event["responseObject"] = _body_to_log(response_body, record)
+        self._write(record, stage, {**event, **_decision_annotations(call)})
 
     def _write(self, record: Record, stage: str, event: Object) -> None:
         if stage in record.omitted_stages:
@@ -208,7 +209,7 @@ class Audit:
         self._file.flush()
 
 
-def _decided(call: Call) -> Object:
+def _decision_annotations(call: Call) -> Object:
     if call.decision is None:
         return {}
     allowed, reason = call.decision
@@ -216,8 +217,9 @@ def _decided(call: Call) -> Object:
     return {"annotations": annotations}
 
 
-def _json(body: bytes) -> Any:
-    if not body or len(body) > LINE_BYTES_MAX:
+def _parse_body(body: bytes) -> Any:
+    """Parse a JSON body. Return None if it is empty, too long or not JSON."""
+    if not body or len(body) > LOGGED_BODY_BYTES_MAX:
         return None
     try:
         return orjson.loads(body)
@@ -225,12 +227,12 @@ def _json(body: bytes) -> Any:
         return None
 
 
-def _shown(value: Any, record: Record) -> Any:
+def _body_to_log(value: Any, record: Record) -> Any:
     """A body as it is logged, without managedFields if the policy omits them."""
     if not record.omits_managed_fields or not isinstance(value, dict):
         return value
     if isinstance(value.get("items"), list):
-        value = {**value, "items": [_shown(item, record) for item in value["items"]]}
+        value = {**value, "items": [_body_to_log(item, record) for item in value["items"]]}
     metadata = value.get("metadata")
     if isinstance(metadata, dict) and "managedFields" in metadata:
         value = {**value, "metadata": {key: each for key, each in metadata.items() if key != "managedFields"}}

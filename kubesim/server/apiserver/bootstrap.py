@@ -1,4 +1,4 @@
-"""The additional objects that a served cluster starts with.
+"""The objects that ``kubesim serve`` creates at startup, in addition to those that every simulated cluster has.
 
 These are the default RBAC policy, the apiserver's two ConfigMaps, FlowSchemas and priority levels, APIServices, the ServiceCIDR and the
 endpoints of the ``kubernetes`` Service.
@@ -23,11 +23,12 @@ from kubesim.server.apiserver.auth.policy import USER, policy_requests
 from kubesim.server.apiserver.discovery.aggregation import api_service_requests
 from kubesim.server.apiserver.flow_control import flow_control_requests
 
-KEEP_NS = 10 * SECOND
-FROM_FLAGS = (
+SERVICE_CHECK_INTERVAL_NS = 10 * SECOND
+# The (resource, name) of the objects whose content depends on the server's flags, which may have changed since the last start.
+UPDATED_AT_EACH_START = (
     ("configmaps", "extension-apiserver-authentication"), ("endpoints", "kubernetes"), ("endpointslices.discovery.k8s.io", "kubernetes"),
 )  # fmt: skip
-HEADERS = {
+FRONT_PROXY_SETTINGS = {
     "requestheader-allowed-names": [FRONT_PROXY],
     "requestheader-extra-headers-prefix": ["X-Remote-Extra-"],
     "requestheader-group-headers": ["X-Remote-Group"],
@@ -36,10 +37,13 @@ HEADERS = {
 
 
 def config_map_requests(client_authority: str, proxy_authority: str, today: str) -> Iterator[Request]:
-    """Create requests for the ConfigMaps of extension apiserver authentication and legacy token tracking."""
+    """Yield requests that create the ConfigMaps for extension apiserver authentication and legacy token tracking.
+
+    ``client_authority`` and ``proxy_authority`` are CA certificates in PEM.
+    """
     authorities = {"client-ca-file": client_authority, "requestheader-client-ca-file": proxy_authority}
     trust: dict[str, Any] = {name: authority for name, authority in authorities.items() if authority}
-    trust |= {name: orjson.dumps(value).decode() for name, value in HEADERS.items()}
+    trust |= {name: orjson.dumps(value).decode() for name, value in FRONT_PROXY_SETTINGS.items()}
     for name, data in (
         ("extension-apiserver-authentication", trust),
         ("kube-apiserver-legacy-service-account-token-tracking", {"since": today}),
@@ -51,7 +55,7 @@ def config_map_requests(client_authority: str, proxy_authority: str, today: str)
 
 
 def network_requests(service_cidr: str, address: str, port: int) -> Iterator[Request]:
-    """Create requests for the ServiceCIDR and the endpoints of the ``kubernetes`` Service."""
+    """Yield requests that create the ServiceCIDR and the endpoints of the ``kubernetes`` Service."""
     spec = {"cidrs": [service_cidr]}
     cidr = {"apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"}, "spec": spec}
     yield Request("create", "servicecidrs.networking.k8s.io", "", "kubernetes", cidr, user=USER)
@@ -81,23 +85,28 @@ def is_missing(server: ApiServer, request: Request) -> bool:
 
 
 def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
-    """Create what is missing and update what follows from the flags. Returns the refusals: a stored policy must not prevent a start."""
-    refusals = []
+    """Create the objects that are missing, and patch those in ``UPDATED_AT_EACH_START``.
+
+    Return a message for each failed request instead of raising, because a stored admission policy must not prevent the server from
+    starting.
+    """
+    failures = []
     for request in requests:
         try:
             if is_missing(server, request):
                 server.call(request)
-            elif (request.resource, request.name) in FROM_FLAGS:
+            elif (request.resource, request.name) in UPDATED_AT_EACH_START:
                 options = {"patchType": "merge"}
                 server.call(Request("patch", request.resource, request.namespace, request.name, request.obj, "", options, USER))
         except ApiError as error:
-            refusals.append(f"cannot restore {request.resource} {request.name}: {error.message}")
-    return refusals
+            failures.append(f"cannot restore {request.resource} {request.name}: {error.message}")
+    return failures
 
 
 def keep_service(server: ApiServer, service_cidr: str, address: str, port: int) -> None:
     """Every ten seconds, recreate the ``kubernetes`` Service and its endpoints if they were deleted."""
-    server.kernel.after(KEEP_NS, keep_service, server, service_cidr, address, port, priority=PRIORITY_STANDING)
+    # PRIORITY_STANDING marks a background timer, which does not keep the simulation from being idle.
+    server.kernel.after(SERVICE_CHECK_INTERVAL_NS, keep_service, server, service_cidr, address, port, priority=PRIORITY_STANDING)
     services = (request for request in common_requests(service_cidr) if request.resource == "services")
     for request in (*services, *network_requests(service_cidr, address, port)):
         if is_missing(server, request):

@@ -1,23 +1,27 @@
-"""The state of one HTTP request: its input, user, target and response warnings."""
+"""The state of one HTTP request to the API server. ``app.py`` creates a ``Call`` for each request and passes it to the handlers.
+
+A handler that has to wait for a webhook or an external etcd is run again from the start. ``run_once`` keeps it from repeating the steps
+that it has already completed.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 from urllib.parse import parse_qsl
 
 from kubesim.api.errors import ApiError
-from kubesim.server.apiserver.auth.users import NOBODY, User
+from kubesim.server.apiserver.auth.users import ANONYMOUS_USER, User
 from kubesim.server.apiserver.discovery.routes import Route
-from kubesim.server.apiserver.encoding.media import DEFAULT, Form
+from kubesim.server.apiserver.encoding.media import DEFAULT, ResponseFormat
 from kubesim.server.apiserver.target import Target, parse_target
 from kubesim.types import Object
 
 
 class Call:
-    """A request. Header names are lower case, and the first of repeated headers wins."""
+    """One HTTP request. Header names are lower case. In ``headers`` and ``query``, the first value of a repeated name wins."""
 
     __slots__ = (
-        "_outcomes", "_position", "audit", "authenticated", "body", "certificate", "client", "decision", "decoded", "form", "header_list",
-        "headers", "method", "path", "query", "read_at", "route", "start", "target", "uri", "user", "warnings",
+        "_next_result", "_results", "audit", "authenticated", "body", "certificate", "client", "decision", "decoded", "header_list",
+        "headers", "method", "path", "query", "read_at", "response_format", "route", "start", "target", "uri", "user", "warnings",
     )  # fmt: skip
 
     def __init__(
@@ -32,53 +36,54 @@ class Call:
         self.headers: dict[str, str] = {}
         for key, value in headers:
             self.headers.setdefault(key, value)
-        self._outcomes: list[Any] = []
-        self._position = 0
-        self.certificate = certificate
+        self._results: list[Any] = []  # what each ``run_once`` returned or raised, in order
+        self._next_result = 0  # the index in ``_results`` for the next ``run_once``
+        self.certificate = certificate  # the verified TLS client certificate
         self.body = b""
-        self.decoded: Object | None = None  # the request body with its empty lists and maps intact
-        self.read_at = 0  # the revision of an injected stale read; 0 for the latest
-        self.user: User = NOBODY
-        self.authenticated: User = NOBODY  # the real sender, when ``user`` is impersonated
-        self.start = 0.0  # arrival time on the process clock
+        self.decoded: Object | None = None  # the body as it was sent, if decoding dropped anything, such as empty lists
+        self.read_at = 0  # the old revision to read at, if a fault injects a stale read; otherwise 0
+        self.user: User = ANONYMOUS_USER
+        self.authenticated: User = ANONYMOUS_USER  # the real sender, when ``user`` is impersonated
+        self.start = 0.0  # the arrival time, from time.perf_counter
         self.client = ""  # the client's address
         self.uri = f"{path}?{query}" if query else path
         self.decision: tuple[bool, str] | None = None  # the authorizer's decision and reason
-        self.audit: Any = None  # the record of the audit log
-        self.warnings: list[str] = []
-        self.form: Form = DEFAULT
-        self.route: Route | None = None
-        self.target: Target = parse_target(method, path, self.is_watch, name_in_fields(self.query.get("fieldSelector", "")))
+        self.audit: Any = None  # this request's ``audit.Record``, if there is an audit log
+        self.warnings: list[str] = []  # sent as Warning headers
+        self.response_format: ResponseFormat = DEFAULT  # negotiated from the Accept header
+        self.route: Route | None = None  # the served resource that the URL names; set by routing
+        self.target: Target = parse_target(method, path, self.is_watch, name_in_field_selector(self.query.get("fieldSelector", "")))
 
-    def keep(self, decoded: Object) -> None:
-        """Record the decoded request body."""
+    def set_decoded(self, decoded: Object) -> None:
+        """Record the body as it was sent. Error messages quote it, because Go's would show its empty lists and maps."""
         self.decoded = decoded
 
-    def once(self, function: Callable[..., Any], *arguments: Any) -> Any:
-        """Run a function at most once per request, replaying its result or ApiError afterwards.
+    def run_once(self, function: Callable[..., Any], *arguments: Any) -> Any:
+        """Run a step of a handler at most once per request, and return its result or raise its ApiError.
 
-        A request that waits for a webhook is handled again from the start, so results are recorded in call order.
+        When the handler restarts, each step gets its recorded result instead of running again. Results are matched by position, so a
+        handler must run its steps in the same order each time.
         """
-        if self._position == len(self._outcomes):
+        if self._next_result == len(self._results):
             try:
-                self._outcomes.append(function(*arguments))
+                self._results.append(function(*arguments))
             except ApiError as error:
-                self._outcomes.append(error)
-        outcome = self._outcomes[self._position]
-        self._position += 1
-        if isinstance(outcome, ApiError):
-            raise outcome
-        return outcome
+                self._results.append(error)
+        result = self._results[self._next_result]
+        self._next_result += 1
+        if isinstance(result, ApiError):
+            raise result
+        return result
 
-    def again(self, outcome: Any) -> None:
-        """Restart handling. ``outcome`` is the result of the function that was suspended."""
-        self._outcomes.append(outcome)
-        self._position = 0
+    def restart_with(self, result: Any) -> None:
+        """Prepare for a restart of the handler. ``result`` is recorded as the result of the step that raised ``Suspended``."""
+        self._results.append(result)
+        self._next_result = 0
 
-    def forget(self) -> None:
-        """Restart handling and discard all recorded results."""
-        self._outcomes.clear()
-        self._position = 0
+    def reset_results(self) -> None:
+        """Prepare for a restart of the handler in which every step runs again."""
+        self._results.clear()
+        self._next_result = 0
 
     @property
     def is_watch(self) -> bool:
@@ -86,7 +91,7 @@ class Call:
         return self.query.get("watch", "false").lower() not in ("false", "0")
 
     @property
-    def is_dry(self) -> bool:
+    def is_dry_run(self) -> bool:
         """Whether the query asks for a dry run."""
         return bool(self.query.get("dryRun"))
 
@@ -96,8 +101,8 @@ class Call:
             self.warnings.append(message)
 
 
-def name_in_fields(selector: str) -> str:
-    """The name that a field selector picks with metadata.name=NAME, or ""."""
+def name_in_field_selector(selector: str) -> str:
+    """Return NAME if a field selector contains ``metadata.name=NAME``, and otherwise ""."""
     if not selector:
         return ""
     for term in selector.split(","):

@@ -1,12 +1,11 @@
-"""The test control endpoints under ``/kubesim/``: advance the clock and inject faults.
+"""kubesim's own HTTP endpoints under ``/kubesim/``, with which a test advances the cluster's clock and injects faults.
 
-=======================  ====================================================================================================
-``GET /kubesim/time``    ``{"now": ..., "time": "stepped"}``
-``POST /kubesim/advance``  ``{"duration": "5m"}``, or with ``"until": "Deployment web available"`` at most that long
-``GET /kubesim/faults``  the faults with what they have hit, and the log of hits
-``POST /kubesim/faults``   a fault, a list of them, or ``{"random": {"rate": 0.1}}``, or a FaultScenario
-``DELETE /kubesim/faults``, ``/kubesim/faults/NUMBER``  take them back
-=======================  ====================================================================================================
+- ``GET /kubesim/time`` returns the cluster's time, and whether the clock is ``real`` or ``stepped`` (paused until it is advanced).
+- ``POST /kubesim/advance`` with ``{"duration": "5m"}`` advances the clock. With ``"until": "Deployment web available"``, it stops early
+  when that condition is true.
+- ``GET /kubesim/faults`` returns the active API faults, and a log of the requests that they affected.
+- ``POST /kubesim/faults`` adds faults. The body is one fault, a list of faults, ``{"random": {"rate": 0.1}}`` or a FaultScenario.
+- ``DELETE /kubesim/faults`` removes all faults, and ``DELETE /kubesim/faults/NUMBER`` removes one.
 
 RBAC must allow these paths, so by default only the administrator can use them. Faults do not apply to them.
 """
@@ -24,21 +23,21 @@ from kubesim.cluster.names import resource_of
 from kubesim.drive.guest import Guest
 from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import DAY, format_micro_time
-from kubesim.server.apiserver.answers import Answer
+from kubesim.server.apiserver.answers import Response
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.served_faults import ServedFaults
 
 PREFIX = "/kubesim/"
 ADVANCE_DAYS_MAX = 3660
-Driver = Guest | Stepped
+Driver = Guest | Stepped  # runs the simulation on an asyncio loop: ``Guest`` in real time, ``Stepped`` with a paused clock
 
 
 def condition(server: ApiServer, text: str) -> Callable[[], bool]:
-    """A condition such as ``"Deployment web available"`` as a function. Raises ValueError, ApiError 404 for an unknown kind."""
+    """Parse a condition such as ``"Deployment web available"`` into a predicate. Raises ValueError, or ApiError 404 for its kind."""
     kind, namespace, name, state = parse_condition(text)
     resource = resource_of(server, kind)
-    place = namespace if resource.namespaced else ""
-    return lambda: holds(state, server.peek(resource.name, place, name))
+    object_namespace = namespace if resource.namespaced else ""
+    return lambda: holds(state, server.peek(resource.name, object_namespace, name))
 
 
 class Control:
@@ -50,25 +49,25 @@ class Control:
         self.faults = faults
         self.add_faults, self.clear_faults = faults.add, faults.clear
 
-    async def answer(self, call: Call) -> Answer:
+    async def respond(self, call: Call) -> Response:
         """Handle a control request. Raises ApiError."""
         path = call.path.removeprefix(PREFIX).strip("/")
         try:
             if path == "advance" and call.method == "POST":
-                return await self._advance(_document(call))
+                return await self._advance(_parse_body(call))
             if path == "time" and call.method == "GET":
-                return _answer(self._time())
+                return _json_response(self._time_fields())
             name, _, number = path.partition("/")
             if name == "faults" and (not number or (number.isdecimal() and call.method == "DELETE")):
-                return self._on_faults(call, int(number or 0))
+                return self._handle_faults(call, int(number or 0))
         except ValueError as error:
             raise bad_request(str(error)) from None
         raise ApiError(404, "NotFound", "the server could not find the requested resource", {})
 
-    def _time(self) -> dict[str, Any]:
+    def _time_fields(self) -> dict[str, Any]:
         return {"now": format_micro_time(self._server.kernel.now_ns), "time": "stepped" if isinstance(self._driver, Stepped) else "real"}
 
-    async def _advance(self, document: Any) -> Answer:
+    async def _advance(self, document: Any) -> Response:
         if not isinstance(document, dict) or not {"duration"} <= document.keys() <= {"duration", "until"}:
             raise ValueError(f'the body is {document!r:.60}; expected {{"duration": "5m"}}, optionally with "until"')
         until = condition(self._server, str(document["until"])) if "until" in document else None
@@ -76,28 +75,30 @@ class Control:
         if span_ns > ADVANCE_DAYS_MAX * DAY:
             raise ValueError(f"duration is {document['duration']!r}; expected at most {ADVANCE_DAYS_MAX}d in one request")
         reached = await self._driver.advance(span_ns, until)
-        warning = unit_warning("duration", document["duration"])  # an integer is nanoseconds here, as released
-        more = ({"reached": reached} if until is not None else {}) | ({"warning": str(warning)} if warning else {})
-        return _answer(self._time() | more)
+        warning = unit_warning("duration", document["duration"])  # for backward compatibility, an integer means nanoseconds here
+        extra_fields = ({"reached": reached} if until is not None else {}) | ({"warning": str(warning)} if warning else {})
+        return _json_response(self._time_fields() | extra_fields)
 
-    def _on_faults(self, call: Call, number: int) -> Answer:
+    def _handle_faults(self, call: Call, number: int) -> Response:
+        """Add, remove or list faults. ``number`` is the fault number in the path, or 0 if there is none."""
         faults = self.faults.api
         if call.method == "POST":
-            added = self.faults.add(_document(call))
-            return _answer({"faults": [{"number": each} if isinstance(each, int) else each.as_dict() for each in added]}, 201)
+            added = self.faults.add(_parse_body(call))
+            return _json_response({"faults": [{"number": each} if isinstance(each, int) else each.as_dict() for each in added]}, 201)
         if call.method == "DELETE":
             removed = self.faults.remove(number) if number else self.faults.clear()
             if number and not removed:
                 raise ApiError(404, "NotFound", f"there is no fault {number}", {})
-            return _answer({"removed": removed})
+            return _json_response({"removed": removed})
         if call.method != "GET":
             raise ApiError(405, "MethodNotAllowed", "the server does not allow this method on the requested resource", {})
-        names = ("time", "kind", "verb", "resource", "namespace", "name")
-        log = [dict(zip(names, (format_micro_time(row[0]), *row[1:]))) for row in faults.log]
-        return _answer({"faults": [fault.as_dict() for fault in faults.faults], "log": log})
+        log_fields = ("time", "kind", "verb", "resource", "namespace", "name")
+        log = [dict(zip(log_fields, (format_micro_time(row[0]), *row[1:]))) for row in faults.log]
+        return _json_response({"faults": [fault.as_dict() for fault in faults.faults], "log": log})
 
 
-def _document(call: Call) -> Any:
+def _parse_body(call: Call) -> Any:
+    """Return the JSON body of a request or, if it has no body, its query parameters. Raises ApiError 400."""
     if not call.body:
         return {key: value for key, value in call.query.items() if key != "timeout"}
     try:
@@ -106,5 +107,5 @@ def _document(call: Call) -> Any:
         raise bad_request(f"the body is not JSON: {error}") from None
 
 
-def _answer(document: Any, status: int = 200) -> Answer:
-    return Answer(status, orjson.dumps(document))
+def _json_response(document: Any, status: int = 200) -> Response:
+    return Response(status, orjson.dumps(document))

@@ -1,4 +1,7 @@
-"""Converts HTTP requests for fault injection. Also re-exports some names of ``kubesim.faults`` for backward compatibility."""
+"""Describe HTTP requests in the form that injected API faults are matched against.
+
+This module also re-exports some names of ``kubesim.faults``, for backward compatibility.
+"""
 
 from kubesim.faults.api import KINDS, Fault
 from kubesim.faults.interceptor import Attempt, Faults, WatchFaults, too_old
@@ -8,7 +11,7 @@ __all__ = ["KINDS", "Fault", "Faults", "WatchFaults", "attempt_of", "too_old"]
 
 
 def attempt_of(call: Call) -> Attempt:
-    """Convert an authenticated HTTP request to the ``Attempt`` that faults are matched against."""
+    """Extract the verb, object, user and other fields that faults match on from an authenticated HTTP request."""
     target = call.target
     resource = f"{target.resource}.{target.group}" if target.group else target.resource
     agent, version = call.headers.get("user-agent", ""), call.query.get("resourceVersion", "")

@@ -1,4 +1,4 @@
-"""The files of a server: its data directory, certificates and kubeconfig."""
+"""Open or create the files that ``kubesim serve`` needs at startup: its data directory, certificates, token keys and kubeconfig."""
 
 import contextlib
 import ssl
@@ -19,7 +19,7 @@ class CannotStart(Exception):
 
 @contextlib.contextmanager
 def file_errors(subject: str = "") -> Iterator[None]:
-    """Turn the errors of unusable files into CannotStart."""
+    """Convert the errors of unreadable or invalid files to CannotStart. ``subject`` names the flag or file in the message."""
     try:
         yield
     except OSError as error:
@@ -29,18 +29,21 @@ def file_errors(subject: str = "") -> Iterator[None]:
 
 
 class ServerFiles:
-    """Locks the data directory before it writes anything; ``cleanup`` releases it. Every method raises CannotStart."""
+    """The files of one server, and the TLS context that is built from them. Every method raises CannotStart.
+
+    The data directory is locked before anything is written. Closing ``cleanup`` unlocks it, and removes a temporary directory.
+    """
 
     def __init__(self, flags: Flags, cleanup: contextlib.ExitStack) -> None:
         home = Path(flags.data_dir or cleanup.enter_context(tempfile.TemporaryDirectory(prefix="kubesim-"))).expanduser()
         self.kubeconfig = Path(flags.kubeconfig or home / "kubeconfig").expanduser()
         with file_errors():
-            kubeconfig.read(self.kubeconfig)
+            kubeconfig.read(self.kubeconfig)  # fail early if the path is some other file
             self.journal = cleanup.enter_context(contextlib.closing(Journal(home / "log"))) if flags.data_dir else None
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.verify_mode = ssl.CERT_OPTIONAL
         self.context.set_alpn_protocols(["http/1.1"])
-        self.client_authorities = ""  # PEM
+        self.client_authorities = ""  # the CA certificates that verify clients, in PEM
         directory = Path(flags.cert_dir or home / "pki").expanduser()
         with file_errors(f"the certificates in {directory}"):
             self.certificates = certificates.Directory(directory, [flags.bind_address, flags.advertise_address])
@@ -62,6 +65,7 @@ class ServerFiles:
         return keys
 
     def _trust(self, authorities: str) -> None:
+        """Accept client certificates that are signed by these CAs, given in PEM."""
         self.context.load_verify_locations(cadata=authorities.encode("ascii", "ignore").decode())
         self.client_authorities += authorities
 

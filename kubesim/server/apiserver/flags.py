@@ -1,4 +1,7 @@
-"""The flags of ``kubesim serve`` as one record, checked. Those that upstream has keep upstream's names and meanings."""
+"""The command-line flags of ``kubesim serve`` as one dataclass, with their validation and warnings.
+
+The flags that kube-apiserver also has keep its names and meanings.
+"""
 
 import ipaddress
 from collections.abc import Callable, Iterator, Mapping
@@ -13,12 +16,12 @@ from kubesim.server.apiserver.outbound.dialer import is_loopback
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 
 COMPONENTS = ("apiserver", "controller-manager", "scheduler", "kubelet")
-OFF_BY_DEFAULT = ("service-lb-controller",)  # a cluster without a cloud has none
+OFF_BY_DEFAULT = ("service-lb-controller",)  # controllers that need a cloud provider
 SCHEDULER_OPTIONS = ("scheduler_config", "scheduler_plugins", "tie_break", "backlog", "extender_transport", "scheduler_door")
-# The Cluster options that a server supports.
+# The arguments of ``kubesim.Cluster`` that also apply to a served cluster.
 CLUSTER_OPTIONS = ("nodes", "watch_latency", "model", "kubelet", "proxy_mode", *SCHEDULER_OPTIONS)
 TIME_SCALE_MAX = 1_000_000
-TIMES = ("real", "stepped")
+TIME_MODES = ("real", "stepped")  # the cluster's clock follows the wall clock, or is paused until a client advances it
 AUTHORIZATION_MODES = ("RBAC", "AlwaysAllow", "Node", "AlwaysDeny")
 # All upstream admission plugins, implemented or not. Upstream: pkg/kubeapiserver/options/plugins.go.
 ADMISSION_PLUGINS = """
@@ -38,9 +41,9 @@ class BadFlags(Exception):
 
 @dataclass(slots=True)
 class Flags:
-    """The configuration of a server."""
+    """The configuration of a server. Most fields are the flag of the same name, with underscores in place of dashes."""
 
-    nodes: str = "10"
+    nodes: str = "10"  # a number of nodes, or a file that describes them
     time: str = "real"
     time_scale: float = 1.0
     bind_address: str = "127.0.0.1"
@@ -74,7 +77,7 @@ class Flags:
     default_storage_class: bool = True
     zones: int = 0
     recursive: bool = False
-    dumps: tuple[str, ...] = ()
+    dumps: tuple[str, ...] = ()  # --from: dumps of a real cluster, of which a copy is served
     cluster: Mapping[str, Any] = field(default_factory=dict)  # further arguments of Cluster
     service_account_signing_key_file: str = ""
     service_account_key_file: tuple[str, ...] = ()
@@ -82,12 +85,12 @@ class Flags:
     runtime_config: str = ""
     v: int = 0
     unsupported: tuple[str, ...] = ()  # unsupported kube-apiserver flags that were passed
-    for_envtest: bool = False
+    for_envtest: bool = False  # the server was started by controller-runtime's envtest, in place of kube-apiserver
 
     def check(self) -> None:
         """Raise BadFlags for the first invalid flag."""
-        if self.time not in TIMES:
-            raise BadFlags(f"--time is {self.time!r}; expected one of {', '.join(TIMES)}")
+        if self.time not in TIME_MODES:
+            raise BadFlags(f"--time is {self.time!r}; expected one of {', '.join(TIME_MODES)}")
         if not 0 < self.time_scale <= TIME_SCALE_MAX:
             raise BadFlags(f"--time-scale is {self.time_scale}; expected a number above 0 and at most {TIME_SCALE_MAX:,}")
         if not 0 <= self.port <= 65535:
@@ -96,7 +99,7 @@ class Flags:
             raise BadFlags("--from serves a copy in memory; expected no --data-dir or --etcd-servers")
         for name in sorted(self.cluster.keys() - CLUSTER_OPTIONS):
             raise BadFlags(f"{name} does not apply to a served cluster; of the options of Cluster, expected {', '.join(CLUSTER_OPTIONS)}")
-        self.chosen_components()
+        self.chosen_components()  # this and the other getters below are called only because they validate
         self._check_etcd()
         self.compaction_ns()
         self.allows_privileged()
@@ -111,7 +114,7 @@ class Flags:
     def warnings(self, has_manifests: bool = False) -> Iterator[str]:
         """A warning for each valid flag that has no effect in this combination."""
         default, running = Flags(), self.chosen_components()
-        for name, needs, is_met in (
+        for name, requirement, is_met in (
             ("time_scale", "--time real", self.time == "real"),
             ("audit_log_path", "--audit-policy-file", self.audit_policy_file),
             ("audit_policy_file", "--audit-log-path", self.audit_log_path),
@@ -123,14 +126,14 @@ class Flags:
             ("etcd_certfile", "https in --etcd-servers", "https:" in self.etcd_servers),
         ):
             if not is_met and getattr(self, name) != getattr(default, name):
-                yield f"--{name.replace('_', '-')} has no effect without {needs}"
+                yield f"--{name.replace('_', '-')} has no effect without {requirement}"
         if "scheduler" not in running and not self.cluster.keys().isdisjoint(SCHEDULER_OPTIONS):
             yield "the scheduler's options have no effect without scheduler in --components"
         if "apiserver" not in running:
             yield "--components leaves out apiserver, which always runs"
         if "Node" in self.authorization_mode.split(","):
             yield "--authorization-mode Node grants nothing; bind the ClusterRole system:node to the group system:nodes instead"
-        for name in _names(self.controllers):
+        for name in _split_names(self.controllers):
             if name[0] == "-" and name[1:] not in _controller_names():
                 yield f"--controllers {name} has no effect; the controllers are {', '.join(_controller_names())}"
         yield from self._plugin_warnings()
@@ -149,7 +152,7 @@ class Flags:
                 raise BadFlags(f"{flag} {error}") from None
 
     def _plugin_warnings(self) -> Iterator[str]:
-        for name in _names(self.enable_admission_plugins):
+        for name in _split_names(self.enable_admission_plugins):
             if name in self.disabled_plugins():
                 yield f"--enable-admission-plugins {name} has no effect, because it is also in --disable-admission-plugins"
             elif name not in IMPLEMENTED:
@@ -175,13 +178,13 @@ class Flags:
 
     def _check_names(self) -> None:
         for flag, text in (("disable", self.disable_admission_plugins), ("enable", self.enable_admission_plugins)):
-            for name in _names(text):
+            for name in _split_names(text):
                 if name not in ADMISSION_PLUGINS.split():
                     raise BadFlags(f"--{flag}-admission-plugins has {name!r}; expected some of {', '.join(ADMISSION_PLUGINS.split())}")
-        wanted = [name for name in _names(self.controllers) if name != "*" and name[0] != "-"]
-        if wanted:
+        enabled = [name for name in _split_names(self.controllers) if name != "*" and name[0] != "-"]
+        if enabled:
             known = _controller_names()
-            for name in wanted:
+            for name in enabled:
                 if name not in known:
                     raise BadFlags(f"--controllers has {name!r}; expected * or some of {', '.join(known)}")
 
@@ -205,19 +208,19 @@ class Flags:
             raise BadFlags("--etcd-certfile and --etcd-keyfile go together; expected both or none")
 
     def endpoints(self) -> list[Endpoint]:
-        """The members of ``--etcd-servers``. Raises BadEndpoint."""
+        """Parse the addresses of ``--etcd-servers``. Raises BadEndpoint."""
         return read_endpoints(self.etcd_servers)
 
     def chosen_components(self) -> tuple[str, ...]:
         """The components that run. Raises BadFlags."""
-        names = _names(self.components)
+        names = _split_names(self.components)
         for name in names:
             if name not in COMPONENTS:
                 raise BadFlags(f"--components has {name!r}; expected some of {', '.join(COMPONENTS)}")
         return names
 
     def compaction_ns(self) -> int:
-        """The time between two compactions; 0 never compacts. Raises BadFlags."""
+        """The time between two compactions. The flag value 0 (never) gives an interval of about two years. Raises BadFlags."""
         text = self.etcd_compaction_interval
         try:
             interval_ns = read_duration(text)
@@ -229,21 +232,27 @@ class Flags:
 
     def profile(self) -> tuple[str, ...]:
         """The admission plugins that run, in order."""
-        return serve_profile(_names(self.enable_admission_plugins), self.disabled_plugins())
+        return serve_profile(_split_names(self.enable_admission_plugins), self.disabled_plugins())
 
     def disabled_plugins(self) -> frozenset[str]:
         """The admission plugins that are switched off."""
-        return frozenset(_names(self.disable_admission_plugins))
+        return frozenset(_split_names(self.disable_admission_plugins))
 
     def allows_privileged(self) -> bool:
-        """Whether privileged containers are allowed. The default is true for a full cluster, as in distributions. Raises BadFlags."""
+        """Whether privileged containers are allowed. Raises BadFlags.
+
+        Without the flag, they are allowed if kubelets run, as in common Kubernetes distributions.
+        """
         if self.allow_privileged not in ("", "true", "false"):
             raise BadFlags(f"--allow-privileged is {self.allow_privileged!r}; expected true or false")
         return self.allow_privileged == "true" or (not self.allow_privileged and "kubelet" in self.chosen_components())
 
     def chosen_controllers(self) -> Callable[[str], bool]:
-        """Whether a controller runs: ``name`` enables it, ``-name`` disables it, and ``*`` enables the default ones."""
-        names = _names(self.controllers)
+        """Return a predicate that tells whether the controller of a given name runs.
+
+        In ``--controllers``, ``name`` enables a controller, ``-name`` disables it, and ``*`` enables the default ones.
+        """
+        names = _split_names(self.controllers)
         return lambda name: f"-{name}" not in names and (name in names or ("*" in names and name not in OFF_BY_DEFAULT))
 
 
@@ -251,5 +260,5 @@ def _controller_names() -> list[str]:
     return [controller.name for controller in all_controllers(for_clients=True, for_cloud=True)]
 
 
-def _names(text: str) -> tuple[str, ...]:
+def _split_names(text: str) -> tuple[str, ...]:
     return tuple(name.strip() for name in text.split(",") if name.strip())

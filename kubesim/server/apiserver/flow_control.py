@@ -1,6 +1,6 @@
-"""The mandatory and suggested PriorityLevelConfigurations and FlowSchemas.
+"""The default objects of API Priority and Fairness: the mandatory and suggested PriorityLevelConfigurations and FlowSchemas.
 
-Clients can read them, but they do not throttle requests.
+``kubesim serve`` creates them at startup so that clients can read them. They do not throttle requests.
 
 Upstream: apiserver/pkg/apis/flowcontrol/bootstrap/default.go, and util/flowcontrol/apf_controller.go for their status.
 """
@@ -13,11 +13,12 @@ from kubesim.types import Object
 
 GROUP = "flowcontrol.apiserver.k8s.io"
 LEVELS, SCHEMAS = f"prioritylevelconfigurations.{GROUP}", f"flowschemas.{GROUP}"
-MANAGER = {"defaultManager": "api-priority-and-fairness-config-producer-v1"}
-STATUS_MANAGER = {"defaultManager": "api-priority-and-fairness-config-consumer-v1"}
+# Request options that name the field managers which upstream uses.
+CREATE_OPTIONS = {"defaultManager": "api-priority-and-fairness-config-producer-v1"}
+STATUS_OPTIONS = {"defaultManager": "api-priority-and-fairness-config-consumer-v1"}
 _ANNOTATIONS = {"apf.kubernetes.io/autoupdate-spec": "true"}
-_USER, _NAMESPACE = {"type": "ByUser"}, {"type": "ByNamespace"}
-# name -> shares, lendable percent, queues, hand size, queue length (0: requests are rejected, not queued)
+_BY_USER, _BY_NAMESPACE = {"type": "ByUser"}, {"type": "ByNamespace"}
+# name -> (concurrency shares, lendable percent, queues, hand size, queue length). A level with 0 queues rejects excess requests.
 LIMITED_LEVELS = {
     "catch-all": (5, 0, 0, 0, 0),
     "global-default": (20, 50, 128, 6, 50),
@@ -42,33 +43,37 @@ def _account(name: str) -> Object:
 
 
 def _rule(verbs: str, groups: str, resources: str, namespaces: str = "*", cluster: bool = False) -> Object:
+    """Build a resource rule from space-separated lists. In ``groups``, ``''`` is the core group."""
     rule: Object = {"verbs": verbs.split(), "apiGroups": [group.strip("'") for group in groups.split()], "resources": resources.split()}
     rule |= {"clusterScope": True} if cluster else {}
     return {**rule, "namespaces": namespaces.split()} if namespaces else rule
 
 
-_ALL = {"resourceRules": [_rule("*", "*", "*", cluster=True)], "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}]}
-_LOCKS = ("get create update", "coordination.k8s.io", "leases")
-_ENDPOINTS = ("get create update", "''", "endpoints")
-_MANAGER, _SCHEDULER, _ACCOUNTS = _user("system:kube-controller-manager"), _user("system:kube-scheduler"), _account("*")
-Row = tuple[str, str, int, Object | None, list[Object], Object]
-FLOW_SCHEMAS: tuple[Row, ...] = (
-    ("exempt", "exempt", 1, None, [_group("system:masters")], _ALL),
+_ALL_REQUESTS = {"resourceRules": [_rule("*", "*", "*", cluster=True)], "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}]}
+_LEASE_ACCESS = ("get create update", "coordination.k8s.io", "leases")
+_ENDPOINTS_ACCESS = ("get create update", "''", "endpoints")
+_CONTROLLER_MANAGER = _user("system:kube-controller-manager")
+_SCHEDULER = _user("system:kube-scheduler")
+_SYSTEM_ACCOUNTS = _account("*")
+# (name, priority level, matching precedence, distinguisher method, subjects, rules)
+FlowSchemaRow = tuple[str, str, int, Object | None, list[Object], Object]
+FLOW_SCHEMAS: tuple[FlowSchemaRow, ...] = (
+    ("exempt", "exempt", 1, None, [_group("system:masters")], _ALL_REQUESTS),
     (
         "probes", "exempt", 2, None, [_group("system:unauthenticated"), _group("system:authenticated")],
         {"nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]},
     ),
     (
-        "system-leader-election", "leader-election", 100, _USER, [_MANAGER, _SCHEDULER, _ACCOUNTS],
-        {"resourceRules": [_rule(*_LOCKS)]},
+        "system-leader-election", "leader-election", 100, _BY_USER, [_CONTROLLER_MANAGER, _SCHEDULER, _SYSTEM_ACCOUNTS],
+        {"resourceRules": [_rule(*_LEASE_ACCESS)]},
     ),
     (
-        "endpoint-controller", "workload-high", 150, _USER, [_MANAGER, _account("endpoint-controller"),
-        _account("endpointslicemirroring-controller")], {"resourceRules": [_rule(*_ENDPOINTS)]},
+        "endpoint-controller", "workload-high", 150, _BY_USER, [_CONTROLLER_MANAGER, _account("endpoint-controller"),
+        _account("endpointslicemirroring-controller")], {"resourceRules": [_rule(*_ENDPOINTS_ACCESS)]},
     ),
-    ("workload-leader-election", "leader-election", 200, _USER, [_ACCOUNTS], {"resourceRules": [_rule(*_LOCKS)]}),
+    ("workload-leader-election", "leader-election", 200, _BY_USER, [_SYSTEM_ACCOUNTS], {"resourceRules": [_rule(*_LEASE_ACCESS)]}),
     (
-        "system-node-high", "node-high", 400, _USER, [_group("system:nodes")],
+        "system-node-high", "node-high", 400, _BY_USER, [_group("system:nodes")],
         {
             "resourceRules": [
                 _rule("*", "''", "nodes nodes/status", "", cluster=True),
@@ -76,39 +81,39 @@ FLOW_SCHEMAS: tuple[Row, ...] = (
             ]
         },
     ),
-    ("system-nodes", "system", 500, _USER, [_group("system:nodes")], _ALL),
-    ("kube-controller-manager", "workload-high", 800, _NAMESPACE, [_MANAGER], _ALL),
-    ("kube-scheduler", "workload-high", 800, _NAMESPACE, [_SCHEDULER], _ALL),
-    ("kube-system-service-accounts", "workload-high", 900, _NAMESPACE, [_ACCOUNTS], _ALL),
-    ("service-accounts", "workload-low", 9000, _USER, [_group("system:serviceaccounts")], _ALL),
-    ("global-default", "global-default", 9900, _USER, [_group("system:unauthenticated"), _group("system:authenticated")], _ALL),
-    ("catch-all", "catch-all", 10000, _USER, [_group("system:unauthenticated"), _group("system:authenticated")], _ALL),
+    ("system-nodes", "system", 500, _BY_USER, [_group("system:nodes")], _ALL_REQUESTS),
+    ("kube-controller-manager", "workload-high", 800, _BY_NAMESPACE, [_CONTROLLER_MANAGER], _ALL_REQUESTS),
+    ("kube-scheduler", "workload-high", 800, _BY_NAMESPACE, [_SCHEDULER], _ALL_REQUESTS),
+    ("kube-system-service-accounts", "workload-high", 900, _BY_NAMESPACE, [_SYSTEM_ACCOUNTS], _ALL_REQUESTS),
+    ("service-accounts", "workload-low", 9000, _BY_USER, [_group("system:serviceaccounts")], _ALL_REQUESTS),
+    ("global-default", "global-default", 9900, _BY_USER, [_group("system:unauthenticated"), _group("system:authenticated")], _ALL_REQUESTS),
+    ("catch-all", "catch-all", 10000, _BY_USER, [_group("system:unauthenticated"), _group("system:authenticated")], _ALL_REQUESTS),
 )  # fmt: skip
 
 
 def flow_control_requests(user: str, now: str) -> Iterator[Request]:
-    """Create requests for the priority levels and FlowSchemas, then status patches that mark each schema as not dangling."""
+    """Yield requests that create the priority levels and FlowSchemas, and then set each schema's Dangling condition to False."""
     for name in ("exempt", *LIMITED_LEVELS):
-        level = _object("PriorityLevelConfiguration", name, _exempt() if name == "exempt" else _limited(*LIMITED_LEVELS[name]))
-        yield Request("create", LEVELS, "", name, level, options=MANAGER, user=user)
-    schemas = [(row[0], _schema(row)) for row in FLOW_SCHEMAS]
+        level = _object("PriorityLevelConfiguration", name, _exempt_spec() if name == "exempt" else _limited_spec(*LIMITED_LEVELS[name]))
+        yield Request("create", LEVELS, "", name, level, options=CREATE_OPTIONS, user=user)
+    schemas = [(row[0], _flow_schema(row)) for row in FLOW_SCHEMAS]
     for name, schema in schemas:
-        yield Request("create", SCHEMAS, "", name, schema, options=MANAGER, user=user)
+        yield Request("create", SCHEMAS, "", name, schema, options=CREATE_OPTIONS, user=user)
     for name, schema in schemas:
         level = schema["spec"]["priorityLevelConfiguration"]["name"]
         yield _dangling_patch(name, level, True, now, user)
 
 
 def _dangling_patch(name: str, level: str, exists: bool, now: str, user: str) -> Request:
-    status, reason, end = ("False", "Found", "and it exists") if exists else ("True", "NotFound", "but there is no such object")
-    message = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" {end}'
+    status, reason, message_end = ("False", "Found", "and it exists") if exists else ("True", "NotFound", "but there is no such object")
+    message = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" {message_end}'
     condition = {"type": "Dangling", "status": status, "lastTransitionTime": now, "reason": reason, "message": message}
-    options = {**STATUS_MANAGER, "patchType": "strategic"}
+    options = {**STATUS_OPTIONS, "patchType": "strategic"}
     return Request("patch", SCHEMAS, "", name, {"status": {"conditions": [condition]}}, "status", options, user)
 
 
 class FlowSchemaStatus:
-    """Keeps the condition Dangling of every FlowSchema up to date."""
+    """Maintains the Dangling condition of every FlowSchema, which is True if its priority level does not exist."""
 
     def __init__(self, server: Loopback, user: str) -> None:
         self._server, self._user = server, user
@@ -122,7 +127,8 @@ class FlowSchemaStatus:
             self._update(schema)
 
     def _update(self, schema: Object) -> None:
-        level, now = schema["spec"]["priorityLevelConfiguration"]["name"], self._server.storage.now_text()
+        level = schema["spec"]["priorityLevelConfiguration"]["name"]
+        now = self._server.storage.now_text()
         request = _dangling_patch(schema["metadata"]["name"], level, level in self._levels.objects, now, self._user)
         [wanted] = request.obj["status"]["conditions"]
         if all(each.get("message") != wanted["message"] for each in (schema.get("status") or {}).get("conditions") or ()):
@@ -133,18 +139,18 @@ def _object(kind: str, name: str, spec: Object) -> Object:
     return {"apiVersion": f"{GROUP}/v1", "kind": kind, "metadata": {"name": name, "annotations": _ANNOTATIONS}, "spec": spec}
 
 
-def _exempt() -> Object:
+def _exempt_spec() -> Object:
     return {"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}}
 
 
-def _limited(shares: int, lendable: int, queues: int, hand: int, length: int) -> Object:
+def _limited_spec(shares: int, lendable: int, queues: int, hand_size: int, queue_length: int) -> Object:
     response: Object = {"type": "Reject"}
     if queues:
-        response = {"type": "Queue", "queuing": {"queues": queues, "handSize": hand, "queueLengthLimit": length}}
+        response = {"type": "Queue", "queuing": {"queues": queues, "handSize": hand_size, "queueLengthLimit": queue_length}}
     return {"type": "Limited", "limited": {"nominalConcurrencyShares": shares, "lendablePercent": lendable, "limitResponse": response}}
 
 
-def _schema(row: Row) -> Object:
+def _flow_schema(row: FlowSchemaRow) -> Object:
     name, level, precedence, method, subjects, rules = row
     spec: Object = {"priorityLevelConfiguration": {"name": level}, "matchingPrecedence": precedence}
     spec |= {"distinguisherMethod": method} if method else {}

@@ -1,12 +1,12 @@
-"""/healthz, /livez and /readyz with upstream's named checks, each also served at its own path.
+"""The API server's /healthz, /livez and /readyz endpoints. Each named check is also served at its own path, such as /readyz/etcd.
 
-The list of checks is upstream's (pkg/controlplane, apiserver/pkg/server/healthz). Only ``etcd``, ``shutdown`` and ``ping`` are meaningful.
-The others cover work that is finished before this server listens, or that it does not have.
+The list of checks is upstream's (pkg/controlplane, apiserver/pkg/server/healthz), but only the etcd checks and ``shutdown`` can fail. The
+others cover work that this server either finishes before it listens or does not do at all.
 """
 
-from kubesim.server.apiserver.answers import Answer, text
+from kubesim.server.apiserver.answers import Response, text_response
 
-_BEGIN = (
+_HOOK_NAMES = (
     "start-apiserver-admission-initializer", "generic-apiserver-start-informers", "priority-and-fairness-config-consumer",
     "priority-and-fairness-filter", "storage-object-count-tracker-hook", "start-apiextensions-informers",
     "start-apiextensions-controllers", "crd-informer-synced", "start-system-namespaces-controller",
@@ -19,37 +19,38 @@ _BEGIN = (
     "apiservice-registration-controller", "apiservice-wait-for-first-sync", "apiservice-discovery-controller",
     "kube-apiserver-autoregistration",
 )  # fmt: skip
-_HOOKS = tuple(f"poststarthook/{name}" for name in _BEGIN)
-_END = ("autoregister-completion", "poststarthook/apiservice-openapi-controller", "poststarthook/apiservice-openapiv3-controller")
+_HOOKS = tuple(f"poststarthook/{name}" for name in _HOOK_NAMES)
+_LAST_CHECKS = ("autoregister-completion", "poststarthook/apiservice-openapi-controller", "poststarthook/apiservice-openapiv3-controller")
 CHECKS = {
-    "healthz": ("ping", "log", "etcd", *_HOOKS, *_END),
-    "livez": ("ping", "log", "etcd", *_HOOKS, *_END),
-    "readyz": ("ping", "log", "informer-sync", *_HOOKS, *_END, "shutdown"),
+    "healthz": ("ping", "log", "etcd", *_HOOKS, *_LAST_CHECKS),
+    "livez": ("ping", "log", "etcd", *_HOOKS, *_LAST_CHECKS),
+    "readyz": ("ping", "log", "informer-sync", *_HOOKS, *_LAST_CHECKS, "shutdown"),
 }
-LISTED = {  # further health paths that / lists
+INDEXED_CHECKS = {  # the checks whose paths appear in the index at /
     "healthz": (*CHECKS["healthz"], "loopback-serving-certificate"),
     "livez": (*CHECKS["livez"], "loopback-serving-certificate"),
     "readyz": CHECKS["readyz"],
 }
-UNLISTED = {"readyz": ("etcd", "etcd-readiness")}  # the recorded v1.36 server does not list them, but clients ask for them
+# Checks that are listed only when they fail. A real v1.36 server did not list them, but clients request their paths.
+HIDDEN_CHECKS = {"readyz": ("etcd", "etcd-readiness")}
 
 
-def answer(path: str, query: dict[str, str], failing: dict[str, str]) -> Answer | None:
+def respond(path: str, query: dict[str, str], failing: dict[str, str]) -> Response | None:
     """The response for a health path, or None for any other path. ``failing`` holds the reason of each failing check."""
     prefix, _, check = path.strip("/").partition("/")
     checks = CHECKS.get(prefix)
     if checks is None:
         return None
-    unlisted = UNLISTED.get(prefix, ())
+    hidden = HIDDEN_CHECKS.get(prefix, ())
     if check:
-        if check not in (*LISTED[prefix], *unlisted):
+        if check not in (*INDEXED_CHECKS[prefix], *hidden):
             return None
-        return text(f"internal server error: {failing[check]}\n", 500) if check in failing else text("ok")
-    checks = (*checks, *(name for name in unlisted if name in failing))
+        return text_response(f"internal server error: {failing[check]}\n", 500) if check in failing else text_response("ok")
+    checks = (*checks, *(name for name in hidden if name in failing))
     excluded = query.get("exclude", "").split(",")
     failed = [name for name in checks if name in failing and name not in excluded]
     if not failed and "verbose" not in query:
-        return text("ok")
+        return text_response("ok")
     lines = []
     for name in checks:
         if name in excluded:
@@ -59,5 +60,5 @@ def answer(path: str, query: dict[str, str], failing: dict[str, str]) -> Answer 
         else:
             lines.append(f"[+]{name} ok")
     if failed:
-        return text("\n".join([*lines, f"{prefix} check failed", ""]), 500)
-    return text("\n".join([*lines, f"{prefix} check passed", ""]))
+        return text_response("\n".join([*lines, f"{prefix} check failed", ""]), 500)
+    return text_response("\n".join([*lines, f"{prefix} check passed", ""]))

@@ -20,7 +20,7 @@ RENEW_NS = 10 * SECOND
 
 
 class IdentityLease:
-    """Renews the Lease of a server from now on."""
+    """The identity Lease of one server. The first call of ``renew`` creates it and starts the periodic renewal."""
 
     def __init__(self, server: ApiServer, host: str, user: str) -> None:
         self._server, self._host, self._user = server, host, user
@@ -30,7 +30,7 @@ class IdentityLease:
 
     def renew(self) -> None:
         """Write the Lease and schedule the next renewal in ten seconds."""
-        self._server.kernel.after(RENEW_NS, self.renew, priority=PRIORITY_STANDING)
+        self._server.kernel.after(RENEW_NS, self.renew, priority=PRIORITY_STANDING)  # a background timer, which idle detection ignores
         old = self._server.peek(RESOURCE, NAMESPACE, self.name)
         now = format_micro_time(self._server.kernel.now_ns)
         spec = {"holderIdentity": self._holder, "leaseDurationSeconds": DURATION_SECONDS, "renewTime": now}

@@ -1,4 +1,4 @@
-"""The HTTPS listener: uvicorn, configured for the apiserver."""
+"""The HTTPS listener of ``kubesim serve``: uvicorn's server, adapted so that open watches do not delay shutdown."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,10 @@ TICK_SECONDS = 0.1
 
 
 class Listener(uvicorn.Server):
-    """uvicorn's server. The first signal ends all streams, so that graceful shutdown waits only for ordinary requests."""
+    """A uvicorn server for the API. ``takes_signals`` makes it stop on SIGINT and SIGTERM.
+
+    A signal first ends all watches and other streams, so that graceful shutdown waits only for ordinary requests.
+    """
 
     def __init__(self, app: App, context: ssl.SSLContext, takes_signals: bool) -> None:
         config = configuration(app, backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX)
@@ -27,11 +30,11 @@ class Listener(uvicorn.Server):
         config.ssl = context
         super().__init__(config)
         self._app = app
-        self._takes_signals = takes_signals
-        self._is_told = asyncio.Event()
+        self._handles_signals = takes_signals
+        self._stop_requested = asyncio.Event()
 
     def handle_exit(self, sig: int, frame: Any) -> None:
-        """Begin to stop."""
+        """End all streams, and begin uvicorn's graceful shutdown."""
         self._app.stop()
         super().handle_exit(sig, frame)
 
@@ -39,7 +42,7 @@ class Listener(uvicorn.Server):
         """Stop immediately, without waiting for clients. Call from the event loop's thread."""
         self._app.stop()
         self.should_exit = self.force_exit = True
-        self._is_told.set()
+        self._stop_requested.set()
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         """Close all connections, gracefully or immediately."""
@@ -56,15 +59,15 @@ class Listener(uvicorn.Server):
         """uvicorn's main loop, but woken immediately by a stop request."""
         counter = 0
         while not await self.on_tick(counter):
-            counter = (counter + 1) % 864_000
+            counter = (counter + 1) % 864_000  # as in uvicorn: the number of ticks in a day
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(TICK_SECONDS):
-                    await self._is_told.wait()
+                    await self._stop_requested.wait()
 
     @contextlib.contextmanager
     def capture_signals(self) -> Any:
         """Handle the two termination signals. Unlike uvicorn, do not re-raise them, because shutdown is complete by then."""
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM) if self._takes_signals else ():
+        for number in (signal.SIGINT, signal.SIGTERM) if self._handles_signals else ():
             loop.add_signal_handler(number, self.handle_exit, number, None)
         yield

@@ -1,4 +1,4 @@
-"""/metrics: kube-apiserver's main series, with upstream's names and labels, in Prometheus text format.
+"""The API server's /metrics endpoint: kube-apiserver's main series, with upstream's names and labels, in Prometheus text format.
 
 Requests are counted when they complete, and watches when they end.
 
@@ -17,29 +17,56 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.call import Call
 
-SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0)
+DURATION_BUCKETS_SECONDS = (
+    0.005,
+    0.025,
+    0.05,
+    0.1,
+    0.2,
+    0.4,
+    0.6,
+    0.8,
+    1.0,
+    1.25,
+    1.5,
+    2.0,
+    3.0,
+    4.0,
+    5.0,
+    6.0,
+    8.0,
+    10.0,
+    15.0,
+    20.0,
+    30.0,
+    45.0,
+    60.0,
+)
 PENDING_MAX = 64
-VERBS = {"create": "POST", "update": "PUT"}
-APPLY = "application/apply-patch"
-Subject = tuple[str, ...]  # a value for each label in NAMES
-NAMES = ("version", "group", "resource", "subresource", "scope", "verb", "component")
+VERB_LABELS = {"create": "POST", "update": "PUT"}
+APPLY_CONTENT_TYPE = "application/apply-patch"
+LabelValues = tuple[str, ...]  # a value for each label in LABEL_NAMES
+LABEL_NAMES = ("version", "group", "resource", "subresource", "scope", "verb", "component")
 
 
-class Requests:
+class RequestMetrics:
     """Counts and durations of completed requests."""
 
     def __init__(self) -> None:
-        self.answered_count = 0
-        self._pending: list[tuple[Subject, int, float]] = []  # recorded lazily: series are costly, and test servers are rarely scraped
+        self.completed_count = 0
+        # (labels, status code, seconds) of the requests not yet in ``registry``. Series are costly, and test servers are rarely scraped.
+        self._pending: list[tuple[LabelValues, int, float]] = []
         self.registry = registry = CollectorRegistry()
-        names = (*NAMES, "dry_run")
+        names = (*LABEL_NAMES, "dry_run")
         self._counts = Counter("apiserver_request_total", "Counter of apiserver requests.", (*names, "code"), registry=registry)
-        self._seconds = Histogram("apiserver_request_duration_seconds", "Response latency.", names, registry=registry, buckets=SECONDS)
+        self._seconds = Histogram(
+            "apiserver_request_duration_seconds", "Response latency.", names, registry=registry, buckets=DURATION_BUCKETS_SECONDS
+        )
 
     def add(self, call: Call, status: int, seconds: float) -> None:
         """Count a request."""
-        labels = (*subject_of(call), "All" if call.is_dry else "")
-        self.answered_count += 1
+        labels = (*labels_of(call), "All" if call.is_dry_run else "")
+        self.completed_count += 1
         self._pending.append((labels, status, seconds))
         if len(self._pending) >= PENDING_MAX:
             self.flush()
@@ -52,31 +79,36 @@ class Requests:
         self._pending.clear()
 
 
-def subject_of(call: Call) -> Subject:
+def labels_of(call: Call) -> LabelValues:
     """The metric label values of a request."""
     target, route = call.target, call.route
-    verb = VERBS.get(target.verb) or target.verb.upper()
-    if verb == "PATCH" and call.headers.get("content-type", "").startswith(APPLY):
+    verb = VERB_LABELS.get(target.verb) or target.verb.upper()
+    if verb == "PATCH" and call.headers.get("content-type", "").startswith(APPLY_CONTENT_TYPE):
         verb = "APPLY"
     if route is None:  # non-resource or unknown paths are unbounded, so they are not used as labels
         return ("", "", "", "", "", verb, "apiserver")
-    scope = "resource" if target.name or target.verb == "create" else "namespace" if target.namespace else "cluster"
+    collection_scope = "namespace" if target.namespace else "cluster"
+    scope = "resource" if target.name or target.verb == "create" else collection_scope
     return (route.version, route.group, route.plural, target.subresource, scope, verb, "apiserver")
 
 
-def metrics_text(server: ApiServer, requests: Requests, watches: Mapping[Subject, int], build: Mapping[str, str]) -> str:
-    """The text of the page. O(resources + series)."""
+def metrics_text(server: ApiServer, requests: RequestMetrics, watches: Mapping[LabelValues, int], build: Mapping[str, str]) -> str:
+    """Render the response of /metrics. O(resources + series).
+
+    ``watches`` is the number of open watches for each set of labels, and ``build`` is the document that /version serves.
+    """
     registry, usage = CollectorRegistry(), resource.getrusage(resource.RUSAGE_SELF)
 
     def gauge(name: str, text: str, labels: Any = ()) -> Gauge:
         return Gauge(name, text, labels, registry=registry)
 
-    series = gauge("apiserver_longrunning_requests", "Gauge of all active long-running apiserver requests.", NAMES)
-    for subject, count in watches.items():
-        series.labels(*subject).set(count)
+    series = gauge("apiserver_longrunning_requests", "Gauge of all active long-running apiserver requests.", LABEL_NAMES)
+    for label_values, count in watches.items():
+        series.labels(*label_values).set(count)
     series = gauge("apiserver_resource_objects", "Number of stored objects by resource.", ("resource", "group"))
     for name, stored in sorted(server.registry.by_name.items()):
-        series.labels(*name.partition(".")[::2]).set(server.store.range(*stored.range(""), count_only=True).count)
+        plural, _, group = name.partition(".")
+        series.labels(plural, group).set(server.store.range(*stored.range(""), count_only=True).count)
     series = gauge("aggregator_unavailable_apiservice", "Whether an APIService is marked as unavailable.", ("name",))
     for name, service in sorted(server.api_services.known.items()):
         series.labels(name).set(not is_true(service, "Available"))

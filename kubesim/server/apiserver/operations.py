@@ -1,7 +1,12 @@
-"""The REST handlers: translate an HTTP call to a ``Request``, and its result to a response.
+"""The REST handlers for stored resources. Each converts an HTTP request (``Call``) to a ``Request``, and its result to a response.
 
-Upstream: apiserver/pkg/endpoints/handlers/{create,get,update,patch,delete}.go. ``kubesim.apiserver`` implements the verbs; this module
-handles status codes, request options and response representations.
+``kubesim.apiserver`` implements the verbs; this module handles status codes, request options and response formats.
+
+A resource that is requested in another version than the stored one has a ``View``: ``view.shown`` converts an object to the requested
+version, and ``view.stored`` converts it back. A handler restarts after it has waited for a webhook, so each step that must not be repeated
+goes through ``call.run_once``.
+
+Upstream: apiserver/pkg/endpoints/handlers/{create,get,update,patch,delete}.go.
 """
 
 from collections.abc import Collection
@@ -13,28 +18,28 @@ from kubesim.api.errors import ApiError, invalid, not_found
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.table import age_cell, name_cell
 from kubesim.api.views import View, view_of
-from kubesim.apiserver import options as reading
+from kubesim.apiserver import options as request_options
 from kubesim.apiserver.metadata import stamped
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.patch import patched
-from kubesim.server.apiserver.answers import Answer
+from kubesim.server.apiserver.answers import Response
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Rbac
 from kubesim.server.apiserver.auth.writes import WriteAuthorizer
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.discovery.custom_routes import Converted
+from kubesim.server.apiserver.discovery.custom_routes import WebhookView
 from kubesim.server.apiserver.encoding import bodies, representations
 from kubesim.server.apiserver.encoding.encoder import Encoder
-from kubesim.server.apiserver.encoding.media import JSON, PARTIAL, TABLE, Form
+from kubesim.server.apiserver.encoding.media import JSON, PARTIAL, TABLE, ResponseFormat
 from kubesim.types import Object
 
 BINDINGS = "bindings"
-Objects = list[Object]  # ``list`` is a method of the class below
+Objects = list[Object]  # an alias, because the method ``Operations.list`` shadows the builtin in annotations
 
 
 class Operations:
-    """Executes calls for stored resources against an apiserver."""
+    """Handles the requests for stored resources."""
 
     def __init__(self, server: ApiServer, encoder: Encoder, authorizer: Rbac | AlwaysAllow) -> None:
         self.server = server
@@ -43,14 +48,14 @@ class Operations:
         self.writes = WriteAuthorizer(authorizer)
 
     def resource_of(self, call: Call) -> tuple[Resource, View | None]:
-        """The stored resource behind a call's route, and the view when it is shown in another version."""
+        """Return the stored resource for a request, and the view that converts it, or None if no conversion is needed."""
         assert call.route is not None
         view = call.route.view or view_of(call.route.group, call.route.version, call.route.plural)
-        if isinstance(view, Converted) and call.target.verb != "watch":
-            view = view.bound(self.server, call)
+        if isinstance(view, WebhookView) and call.target.verb != "watch":
+            view = view.for_request(self.server, call)
         return self.server.registry.resource(view.resource if view else call.route.resource), view
 
-    def execute(self, call: Call) -> Answer:
+    def execute(self, call: Call) -> Response:
         """Execute a call and return its response. Raises ApiError."""
         target = call.target
         verb = target.verb if not target.subresource else _subresource_verb(call.method)
@@ -68,11 +73,11 @@ class Operations:
 
     # -- reads --
 
-    def get(self, call: Call) -> Answer:
+    def get(self, call: Call) -> Response:
         """Read one object."""
         resource, view = self.resource_of(call)
         target = call.target
-        if call.read_at:
+        if call.read_at:  # an injected fault makes this a stale read
             found = self.server.store.get(resource.key(_namespace(resource, target), target.name), call.read_at)
             if found is None:
                 raise not_found(resource.name, target.name)
@@ -80,161 +85,167 @@ class Operations:
         else:
             obj = self.server.call(self._request(call, resource, "get", None, call.query))
         if target.subresource not in ("", "status"):
-            return self.answer_plain(call, obj)
-        return self.answer_object(call, resource.kind, obj, view)
+            return self.subresource_response(call, obj)
+        return self.object_response(call, resource.kind, obj, view)
 
-    def list(self, call: Call) -> Answer:
+    def list(self, call: Call) -> Response:
         """List objects."""
         resource, view = self.resource_of(call)
         options = self._list_options(call, view)
         if call.read_at and not options.get("continue"):
             options |= {"resourceVersion": str(call.read_at), "resourceVersionMatch": "Exact"}
-        answer = self.server.call(Request("list", resource.name, _namespace(resource, call.target), options=options, user=call.user.name))
-        return self._answer_list(call, answer, resource.kind, view)
+        result = self.server.call(Request("list", resource.name, _namespace(resource, call.target), options=options, user=call.user.name))
+        return self._list_response(call, result, resource.kind, view)
 
-    def _answer_list(self, call: Call, answer: Object, kind: Kind, view: View | None) -> Answer:
-        """A list in the form that the client asked for."""
-        form, stored = call.form, answer
+    def _list_response(self, call: Call, result: Object, kind: Kind, view: View | None) -> Response:
+        """Encode a list of stored objects in the requested version and format."""
+        fmt = call.response_format
+        stored = result
         if view is not None:
-            answer = view.shown_list(answer)
-        if not form.transform:
-            if form.media == JSON and view is None:
-                return Answer(200, self.encoder.listed(answer, kind))
-            return self._plain_list(call, answer, kind)
-        if form.transform == TABLE:
+            result = view.shown_list(result)
+        if not fmt.transform:
+            if fmt.media == JSON and view is None:
+                return Response(200, self.encoder.list_json(result, kind))
+            return self._untransformed_list_response(call, result, kind)
+        if fmt.transform == TABLE:
             include = call.query.get("includeObject", "")
             representations.check_include(include)
-            table = self._table(stored["items"], answer["items"], answer["metadata"], kind, include, form)
-            return Answer(200, self.encoder.any(table, form.media), form.media)
-        return Answer(200, self.encoder.any(representations.partial_answer(stored, kind, form, True), form.media), form.media)
+            table = self._table(stored["items"], result["items"], result["metadata"], kind, include, fmt)
+            return Response(200, self.encoder.encode_object(table, fmt.media), fmt.media)
+        metadata_only = representations.partial_response(stored, kind, fmt, is_list=True)
+        return Response(200, self.encoder.encode_object(metadata_only, fmt.media), fmt.media)
 
-    def _plain_list(self, call: Call, answer: Object, kind: Kind) -> Answer:
+    def _untransformed_list_response(self, call: Call, result: Object, kind: Kind) -> Response:
         if kind.is_custom:  # custom resource list items keep apiVersion and kind
-            answer = {**answer, "metadata": {"continue": "", **answer["metadata"]}}
+            result = {**result, "metadata": {"continue": "", **result["metadata"]}}
         else:
-            items = [{key: value for key, value in item.items() if key not in ("kind", "apiVersion")} for item in answer["items"]]
-            answer = {**answer, "items": items}
-        return Answer(200, self.encoder.any(answer, call.form.media), call.form.media)
+            items = [{key: value for key, value in item.items() if key not in ("kind", "apiVersion")} for item in result["items"]]
+            result = {**result, "items": items}
+        return Response(200, self.encoder.encode_object(result, call.response_format.media), call.response_format.media)
 
-    def component_statuses(self, call: Call) -> Answer:
+    def component_statuses(self, call: Call) -> Response:
         """Serve the deprecated componentstatuses resource. Raises ApiError 404."""
         found = [component_status(name, self.components) for name in COMPONENT_PORTS]
-        form = call.form
+        fmt = call.response_format
         if call.target.name:
             chosen = [each for each in found if each["metadata"]["name"] == call.target.name]
             if not chosen:
                 raise not_found("componentstatuses", call.target.name)
-            if form.transform != TABLE:
-                return Answer(200, self.encoder.any(chosen[0], form.media), form.media)
+            if fmt.transform != TABLE:
+                return Response(200, self.encoder.encode_object(chosen[0], fmt.media), fmt.media)
             found = chosen
-        if form.transform == TABLE:
+        if fmt.transform == TABLE:
             include = call.query.get("includeObject", "")
-            table = representations.plain_table(found, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, form)
-            return Answer(200, self.encoder.any(table, form.media), form.media)
+            table = representations.table_with_columns(found, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, fmt)
+            return Response(200, self.encoder.encode_object(table, fmt.media), fmt.media)
         items = [{key: value for key, value in each.items() if key not in ("kind", "apiVersion")} for each in found]
-        answer = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
-        return Answer(200, self.encoder.any(answer, form.media), form.media)
+        result = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
+        return Response(200, self.encoder.encode_object(result, fmt.media), fmt.media)
 
     # -- writes --
 
-    def create(self, call: Call) -> Answer:
-        """Create an object, or execute a subresource that is posted to."""
+    def create(self, call: Call) -> Response:
+        """Create an object, or handle a POST to a subresource such as ``eviction``."""
         if call.target.resource == BINDINGS and not call.target.group:
             return self._bind(call)
         resource, view = self.resource_of(call)
         target = call.target
         options = self._write_options(call, "create")
         if target.subresource:
-            body = bodies.decode_part(call, *_type_of_part(call))
+            body = bodies.decode_subresource_body(call, *_subresource_body_type(call))
         else:
             body = bodies.decode_object(call, view.kind if view else resource.kind)
         if view is not None:
             body = view.stored(body)
         bodies.check_micro_times(resource.kind, call.decoded, None)
         self.writes.check_content(call, resource.name, lambda: body, None)
-        obj = call.once(self.server.call, self._request(call, resource, "create", body, options))
+        obj = call.run_once(self.server.call, self._request(call, resource, "create", body, options))
         if target.subresource:
-            return self.answer_plain(call, obj, 201)
-        return self.answer_object(call, resource.kind, obj, view, 201)
+            return self.subresource_response(call, obj, 201)
+        return self.object_response(call, resource.kind, obj, view, 201)
 
-    def _bind(self, call: Call) -> Answer:
+    def _bind(self, call: Call) -> Response:
         """Bind a Pod through the legacy bindings resource. The body names the Pod."""
-        body, options = bodies.decode_part(call, "v1", "Binding"), self._write_options(call, "create")
+        body = bodies.decode_subresource_body(call, "v1", "Binding")
+        options = self._write_options(call, "create")
         name = (body.get("metadata") or {}).get("name") or ""
         request = Request("create", "pods", call.target.namespace, name, body, "binding", options, call.user.name)
-        return self.answer_plain(call, call.once(self.server.call, request), 201)
+        return self.subresource_response(call, call.run_once(self.server.call, request), 201)
 
-    def update(self, call: Call) -> Answer:
-        """Replace an object or a part of it."""
+    def update(self, call: Call) -> Response:
+        """Replace an object or one of its subresources."""
         resource, view = self.resource_of(call)
         target = call.target
         options = self._write_options(call, "update")
-        is_whole = target.subresource in ("", "status", "approval", "ephemeralcontainers", "finalize", "resize")
-        if is_whole:
+        takes_whole_object = target.subresource in ("", "status", "approval", "ephemeralcontainers", "finalize", "resize")
+        if takes_whole_object:
             body = bodies.decode_object(call, view.kind if view else resource.kind)
         else:
-            body = bodies.decode_part(call, *_type_of_part(call))
+            body = bodies.decode_subresource_body(call, *_subresource_body_type(call))
         if view is not None:
             body = view.stored(body)
-        old = call.once(self.server.peek, resource.name, _namespace(resource, target), target.name)
+        old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)
         existed = old is not None
         bodies.check_micro_times(resource.kind, call.decoded, old)
         if old is None and resource.kind.allow_create_on_update and not target.subresource:
             self.writes.check_create(call, resource.name)
-        elif old is not None and is_whole and body.get("kind", old["kind"]) == old["kind"]:
-            body = unchanged_from(body, old, resource.kind.schema)
+        elif old is not None and takes_whole_object and body.get("kind", old["kind"]) == old["kind"]:
+            body = unchanged_from(body, old, resource.kind.schema)  # keep the stored spelling of values that are equivalent
         self.writes.check_content(call, resource.name, lambda: body, old)
-        obj = call.once(self.server.call, self._request(call, resource, "update", body, options))
-        if not is_whole:
-            return self.answer_plain(call, obj)
-        return self.answer_object(call, resource.kind, obj, view, 200 if existed else 201)
+        obj = call.run_once(self.server.call, self._request(call, resource, "update", body, options))
+        if not takes_whole_object:
+            return self.subresource_response(call, obj)
+        return self.object_response(call, resource.kind, obj, view, 200 if existed else 201)
 
-    def patch(self, call: Call) -> Answer:
-        """Patch an object or a part of it."""
+    def patch(self, call: Call) -> Response:
+        """Patch an object or one of its subresources."""
         type_ = bodies.patch_type(call)
         resource, view = self.resource_of(call)
         target = call.target
         options = {**self._write_options(call, "patch", type_), "patchType": type_}
         decoded = bodies.decode_patch(call, type_)
-        body, options["duplicates"] = decoded.value, decoded.duplicates
+        body = decoded.value
+        options["duplicates"] = decoded.duplicates
         if view is not None and view.takes(type_) and isinstance(body, dict) and body.get("apiVersion") == view.kind.api_version:
             body = view.stored(body)
-        old = call.once(self.server.peek, resource.name, _namespace(resource, target), target.name)
+        old = call.run_once(self.server.peek, resource.name, _namespace(resource, target), target.name)
         existed = old is not None
         if old is None and type_ == "apply" and not target.subresource:
             self.writes.check_create(call, resource.name)
+        # Some permission checks need the patched object. If so, a dry run computes it.
         dry_run = self._request(call, resource, "patch", body, {**options, "dryRun": True})
-        self.writes.check_content(call, resource.name, lambda: call.once(self.server.call, dry_run), old)
+        self.writes.check_content(call, resource.name, lambda: call.run_once(self.server.call, dry_run), old)
         if view is not None and old is not None and not view.takes(type_):
-            asked = self._request(call, resource, "patch", body, dict(options))
-            body = view.stored(patched(Resource(view.kind, ""), asked, view.shown(old)))
-            obj = call.once(self.server.call, self._request(call, resource, "update", body, options))
+            # The patch does not apply to the stored version: patch the object in the requested version, and update it with the result.
+            patch_request = self._request(call, resource, "patch", body, dict(options))
+            body = view.stored(patched(Resource(view.kind, ""), patch_request, view.shown(old)))
+            obj = call.run_once(self.server.call, self._request(call, resource, "update", body, options))
         else:
-            obj = call.once(self.server.call, self._request(call, resource, "patch", body, options))
+            obj = call.run_once(self.server.call, self._request(call, resource, "patch", body, options))
         if target.subresource == "scale":
-            return self.answer_plain(call, obj)
-        return self.answer_object(call, resource.kind, obj, view, 200 if existed else 201)
+            return self.subresource_response(call, obj)
+        return self.object_response(call, resource.kind, obj, view, 200 if existed else 201)
 
-    def delete(self, call: Call) -> Answer:
+    def delete(self, call: Call) -> Response:
         """Delete an object or a collection."""
         resource, view = self.resource_of(call)
         target = call.target
         options = self._delete_options(call)
         if target.verb == "deletecollection":
             options |= self._list_options(call, view)
-            answer = call.once(
+            result = call.run_once(
                 self.server.call,
                 Request("deletecollection", resource.name, _namespace(resource, target), options=options, user=call.user.name),
             )
-            return self._answer_list(call, answer, resource.kind, view)
+            return self._list_response(call, result, resource.kind, view)
         namespace = _namespace(resource, target)
-        obj = call.once(self.server.call, self._request(call, resource, "delete", None, options))
-        remains = not options.get("dryRun") and self.server.peek(resource.name, namespace, target.name) is not None
-        wants_wait = options.get("orphanDependents") is False
-        status = 202 if remains and wants_wait else 200
+        obj = call.run_once(self.server.call, self._request(call, resource, "delete", None, options))
+        still_exists = not options.get("dryRun") and self.server.peek(resource.name, namespace, target.name) is not None
+        is_cascading = options.get("orphanDependents") is False
+        status = 202 if still_exists and is_cascading else 200
         if obj.get("kind") == "Status":
-            return self.answer_plain(call, obj, status)
-        return self.answer_object(call, resource.kind, obj, view, status)
+            return self.subresource_response(call, obj, status)
+        return self.object_response(call, resource.kind, obj, view, status)
 
     # -- options --
 
@@ -242,7 +253,7 @@ class Operations:
         if "sendInitialEvents" in call.query:
             problem = field.forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list")
             raise invalid("ListOptions", "", [problem], "meta.k8s.io")
-        found = reading.list_options(call.query) | self._known(call)
+        found = request_options.list_options(call.query) | self._context_options(call)
         if view is not None and "fieldSelector" in found:
             found["fieldSelector"] = view.field_selector(found["fieldSelector"])
         return found
@@ -255,57 +266,60 @@ class Operations:
 
     def _write_options(self, call: Call, verb: str, patch_type: str = "") -> dict[str, Any]:
         assert call.route is not None
-        options = reading.write_options(verb, call.query, call.headers.get("user-agent", ""), patch_type) | self._known(call)
+        user_agent = call.headers.get("user-agent", "")
+        options = request_options.write_options(verb, call.query, user_agent, patch_type) | self._context_options(call)
         view = call.route.view or view_of(call.route.group, call.route.version, call.route.plural)
         return options | view.options if view else options
 
     @staticmethod
-    def _known(call: Call) -> dict[str, Any]:
+    def _context_options(call: Call) -> dict[str, Any]:
         """The request options that do not come from the query: the warning list and the user."""
         return {"warnings": call.warnings, "userInfo": call.user.info}
 
     def _delete_options(self, call: Call) -> dict[str, Any]:
-        return reading.delete_options(call.query, bodies.decode_delete_options(call)) | self._known(call)
+        return request_options.delete_options(call.query, bodies.decode_delete_options(call)) | self._context_options(call)
 
     # -- responses --
 
-    def answer_object(self, call: Call, kind: Kind, obj: Object, view: View | None, status: int = 200) -> Answer:
-        """An object in the form that the client asked for."""
-        form, stored = call.form, obj
+    def object_response(self, call: Call, kind: Kind, obj: Object, view: View | None, status: int = 200) -> Response:
+        """Encode a stored object in the requested version and format."""
+        fmt = call.response_format
+        stored = obj
         if view is not None:
             obj = view.shown(obj)
-        if not form.transform:
-            if form.media == JSON and view is None:
-                return Answer(status, self.encoder.stored(obj, kind))
-            return Answer(status, self.encoder.any(obj, form.media), form.media)
-        if form.transform == TABLE:
+        if not fmt.transform:
+            if fmt.media == JSON and view is None:
+                return Response(status, self.encoder.stored_json(obj, kind))
+            return Response(status, self.encoder.encode_object(obj, fmt.media), fmt.media)
+        if fmt.transform == TABLE:
             include = call.query.get("includeObject", "")
             representations.check_include(include)
             metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
-            table = self._table([stored], [obj], metadata, kind, include, form)
-            return Answer(status, self.encoder.any(table, form.media), form.media)
-        return Answer(status, self.encoder.any(representations.partial_answer(stored, kind, form, False), form.media), form.media)
+            table = self._table([stored], [obj], metadata, kind, include, fmt)
+            return Response(status, self.encoder.encode_object(table, fmt.media), fmt.media)
+        metadata_only = representations.partial_response(stored, kind, fmt, is_list=False)
+        return Response(status, self.encoder.encode_object(metadata_only, fmt.media), fmt.media)
 
-    def _table(self, stored: Objects, shown: Objects, metadata: Object, kind: Kind, include: str, form: Form) -> Object:
+    def _table(self, stored: Objects, shown: Objects, metadata: Object, kind: Kind, include: str, fmt: ResponseFormat) -> Object:
         """A Table whose cells come from the stored objects and whose embedded objects are in the requested version."""
-        table = representations.table(stored, metadata, kind, self.server.kernel.now_ns, include, form)
+        table = representations.table(stored, metadata, kind, self.server.kernel.now_ns, include, fmt)
         if include == "Object":
             for row, obj in zip(table["rows"] or (), shown):
-                row["object"] = self.encoder.completed(obj)
+                row["object"] = self.encoder.with_empty_fields(obj)
         return table
 
-    def answer_plain(self, call: Call, obj: Object, status: int = 200) -> Answer:
-        """Respond with an object that is not stored, such as a Scale, Status or TokenRequest."""
-        form = call.form
-        if form.transform == TABLE and obj.get("kind") == "Scale":
+    def subresource_response(self, call: Call, obj: Object, status: int = 200) -> Response:
+        """Encode a result that is not a stored object, such as a Scale or a Status."""
+        fmt = call.response_format
+        if fmt.transform == TABLE and obj.get("kind") == "Scale":
             metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
             include = call.query.get("includeObject", "")
             representations.check_include(include)
-            table = representations.plain_table([obj], metadata, SCALE_COLUMNS, self.server.kernel.now_ns, include, form)
-            return Answer(status, self.encoder.any(table, form.media), form.media)
-        if form.transform == PARTIAL and "metadata" in obj:
-            return Answer(status, self.encoder.any(representations.partial(obj, form.version), form.media), form.media)
-        return Answer(status, self.encoder.any(obj, call.form.media), call.form.media)
+            table = representations.table_with_columns([obj], metadata, SCALE_COLUMNS, self.server.kernel.now_ns, include, fmt)
+            return Response(status, self.encoder.encode_object(table, fmt.media), fmt.media)
+        if fmt.transform == PARTIAL and "metadata" in obj:
+            return Response(status, self.encoder.encode_object(representations.partial(obj, fmt.version), fmt.media), fmt.media)
+        return Response(status, self.encoder.encode_object(obj, call.response_format.media), call.response_format.media)
 
 
 SCALE_COLUMNS = (
@@ -336,12 +350,12 @@ def _namespace(resource: Resource, target: Any) -> str:
     return target.namespace if resource.namespaced else ""
 
 
-def _type_of_part(call: Call) -> tuple[str, str]:
+def _subresource_body_type(call: Call) -> tuple[str, str]:
     """The apiVersion and kind of a subresource's request body."""
     assert call.route is not None
-    row = call.route.subresources[call.target.subresource]
-    group, version = row.get("group", call.route.group), row.get("version", call.route.version)
-    return f"{group}/{version}" if group else version, row["kind"]
+    entry = call.route.subresources[call.target.subresource]
+    group, version = entry.get("group", call.route.group), entry.get("version", call.route.version)
+    return f"{group}/{version}" if group else version, entry["kind"]
 
 
 def _subresource_verb(method: str) -> str:

@@ -1,4 +1,4 @@
-"""The non-resource URLs: discovery, version, health, metrics, OpenAPI and the ServiceAccount token keys."""
+"""Serve the API server's non-resource URLs: discovery, version, health, metrics, OpenAPI and the ServiceAccount token keys."""
 
 from collections.abc import Callable
 from hashlib import sha512
@@ -8,7 +8,7 @@ import orjson
 
 from kubesim.apiserver.registry import no_such_method
 from kubesim.server.apiserver import health
-from kubesim.server.apiserver.answers import Answer, text
+from kubesim.server.apiserver.answers import Response, text_response
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.discovery import documents as discovery
 from kubesim.server.apiserver.discovery.routes import Routes
@@ -20,7 +20,7 @@ from kubesim.server.apiserver.encoding.media import (
     OFFERED,
     PROTOBUF,
     YAML,
-    Form,
+    ResponseFormat,
     negotiate,
     not_acceptable,
     parse_accept,
@@ -41,12 +41,16 @@ VERSION = {
     "compiler": "gc",
     "platform": "linux/amd64",
 }
-ONLY_READ = frozenset(("/version", "/api", "/api/v1", "/.well-known/openid-configuration", "/openid/v1/jwks"))
-AGGREGATED_TYPE = f"g={DISCOVERY_GROUP};v=v2;as={DISCOVERY_LIST}"
+GET_ONLY_PATHS = frozenset(("/version", "/api", "/api/v1", "/.well-known/openid-configuration", "/openid/v1/jwks"))
+AGGREGATED_PARAMETERS = f"g={DISCOVERY_GROUP};v=v2;as={DISCOVERY_LIST}"
 
 
 class Pages:
-    """Serves non-resource requests."""
+    """Handles the requests that name no resource.
+
+    ``failing`` returns the health checks that fail, with their reasons, and ``metrics`` returns the text of /metrics. ``openapi`` serves
+    /openapi, and ``issuer`` provides the OpenID documents; without them, those paths are not served.
+    """
 
     def __init__(
         self, routes: Routes, encoder: Encoder, server_address: str, failing: Callable[[], dict[str, str]], metrics: Callable[[], str],
@@ -55,86 +59,89 @@ class Pages:
         self._routes = routes
         self._encoder = encoder
         self._server_address = server_address
-        self._failing = failing
+        self._failing_checks = failing
         self._metrics = metrics
         self.openapi = openapi
         self._issuer = issuer
-        self._remembered: dict[tuple[Any, ...], Answer] = {}
+        self._discovery_cache: dict[tuple[Any, ...], Response] = {}
 
-    def answer(self, call: Call) -> Answer | None:
+    def respond(self, call: Call) -> Response | None:
         """The response, or None if the path is not served. Raises ApiError."""
         path = call.path.rstrip("/") or "/"
         parts = path.strip("/").split("/")
-        if call.method != "GET" and self._is_only_read(path, parts):
+        if call.method != "GET" and self._is_get_only(path, parts):
             raise no_such_method()
         if parts[0] in health.CHECKS:
-            return health.answer(path, call.query, self._failing())
+            return health.respond(path, call.query, self._failing_checks())
         if parts[0] == "openapi" and self.openapi is not None:
-            found: Answer | None = self.openapi.answer(call, parts[1:])
+            found: Response | None = self.openapi.respond(call, parts[1:])
             return found
         if path == "/version":
-            return Answer(200, orjson.dumps(VERSION, option=orjson.OPT_INDENT_2))
+            return Response(200, orjson.dumps(VERSION, option=orjson.OPT_INDENT_2))
         if path == "/":
-            return Answer(200, orjson.dumps({"paths": discovery.root_paths(self._routes, health.LISTED)}, option=orjson.OPT_INDENT_2))
+            return Response(
+                200, orjson.dumps({"paths": discovery.root_paths(self._routes, health.INDEXED_CHECKS)}, option=orjson.OPT_INDENT_2)
+            )
         if path == "/metrics":
-            return text(self._metrics(), headers=())
+            return text_response(self._metrics(), headers=())
         if self._issuer is not None and path == "/.well-known/openid-configuration":
-            return Answer(200, orjson.dumps(self._issuer.configuration(self._server_address)))
+            return Response(200, orjson.dumps(self._issuer.configuration(self._server_address)))
         if self._issuer is not None and path == "/openid/v1/jwks":
-            return Answer(200, orjson.dumps(self._issuer.keys()), "application/jwk-set+json")
+            return Response(200, orjson.dumps(self._issuer.keys()), "application/jwk-set+json")
         if parts[0] in ("api", "apis"):
-            return self._discovery(call, parts)
+            return self._cached_discovery(call, parts)
         return None
 
-    def _is_only_read(self, path: str, parts: list[str]) -> bool:
+    def _is_get_only(self, path: str, parts: list[str]) -> bool:
         """Whether upstream allows only GET on this path. Its other paths, including /apis and health, ignore the method."""
-        if path in ONLY_READ:
+        if path in GET_ONLY_PATHS:
             return True
         if parts[0] != "apis" or len(parts) != 3:
             return False
-        return any("definition" not in route.row for route in self._routes.of_version(parts[1], parts[2]))
+        return any(not route.is_custom for route in self._routes.of_version(parts[1], parts[2]))
 
-    def _discovery(self, call: Call, parts: list[str]) -> Answer | None:
+    def _cached_discovery(self, call: Call, parts: list[str]) -> Response | None:
+        """Return a discovery document, or 304 if the client's ETag matches. The cache is keyed by the version of the routing table."""
         accept = call.headers.get("accept", "")
         key = (self._routes.generation, accept, *parts)
-        found = self._remembered.get(key)
+        found = self._discovery_cache.get(key)
         if found is None:
-            found = self._discover(accept, parts)
+            found = self._build_discovery(accept, parts)
             if found is None:
                 return None
-            if len(self._remembered) > 1000:
-                self._remembered.clear()
-            self._remembered[key] = found
+            if len(self._discovery_cache) > 1000:
+                self._discovery_cache.clear()
+            self._discovery_cache[key] = found
         if ("ETag", call.headers.get("if-none-match")) in found.headers:
-            return Answer(304, b"", "", found.headers)
+            return Response(304, b"", "", found.headers)
         return found
 
-    def _discover(self, accept: str, parts: list[str]) -> Answer | None:
+    def _build_discovery(self, accept: str, parts: list[str]) -> Response | None:
         routes = self._routes
-        if len(parts) == 1:
+        if len(parts) == 1:  # /api or /apis
             media = aggregated_media(accept)
             if media:
                 document = discovery.aggregated(routes, parts[0] == "api")
-                content = self._encoder.any({"metadata": {}, "items": document["items"]}, JSON)
+                content = self._encoder.encode_object({"metadata": {}, "items": document["items"]}, JSON)
                 headers = (("ETag", f'"{sha512(content).hexdigest().upper()}"'), ("Vary", "Accept"), ("Cache-Control", "public"))
-                return Answer(200, self._encoder.any(document, media), f"{media};{AGGREGATED_TYPE}", headers)
+                return Response(200, self._encoder.encode_object(document, media), f"{media};{AGGREGATED_PARAMETERS}", headers)
             document = discovery.api_versions(self._server_address) if parts[0] == "api" else discovery.group_list(routes)
-        elif parts[0] == "api":
+        elif parts[0] == "api":  # /api/VERSION
             found = discovery.resource_list(routes, "", parts[1]) if len(parts) == 2 else None
             if found is None:
                 return None
             document = found
-        else:
+        else:  # /apis/GROUP or /apis/GROUP/VERSION
             found = discovery.group(routes, parts[1]) if len(parts) == 2 else None
             if len(parts) == 3:
                 found = discovery.resource_list(routes, parts[1], parts[2])
             if found is None:
                 return None
             document = found
-        form: Form | None = negotiate(accept, OFFERED, ())
-        if form is None:
+        fmt: ResponseFormat | None = negotiate(accept, OFFERED, ())
+        if fmt is None:
             raise not_acceptable()
-        return Answer(200, self._encoder.any(document, form.media), form.media)
+        return Response(200, self._encoder.encode_object(document, fmt.media), fmt.media)
 
 
 def aggregated_media(accept: str) -> str:
@@ -143,7 +150,7 @@ def aggregated_media(accept: str) -> str:
         values = dict(clause.parameters)
         if not values.get("as") and clause.media in (JSON, YAML, PROTOBUF, "*/*"):
             return ""
-        wanted = (values.get("g"), values.get("v"), values.get("as")) == (DISCOVERY_GROUP, "v2", DISCOVERY_LIST)
-        if wanted and clause.media in (JSON, PROTOBUF):
+        is_aggregated = (values.get("g"), values.get("v"), values.get("as")) == (DISCOVERY_GROUP, "v2", DISCOVERY_LIST)
+        if is_aggregated and clause.media in (JSON, PROTOBUF):
             return clause.media
     return ""

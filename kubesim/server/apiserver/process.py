@@ -1,4 +1,9 @@
-"""The lifecycle of ``kubesim serve``: build a cluster from the flags, serve it, and shut it down."""
+"""The lifecycle of ``kubesim serve``: build a simulated cluster from the flags, serve it over HTTPS, and shut it down.
+
+The cluster's components run on the kernel, which is the simulation's event queue and virtual clock. A driver (``Process.guest``) runs the
+kernel on the server's asyncio loop, either in real time (``Guest``) or with a clock that is paused until a client advances it
+(``Stepped``).
+"""
 
 import asyncio
 import contextlib
@@ -48,7 +53,7 @@ from kubesim.report.units import printable
 from kubesim.server.apiserver.app import App
 from kubesim.server.apiserver.audit import Audit, Policy, read_policy
 from kubesim.server.apiserver.auth import certificates
-from kubesim.server.apiserver.auth.expression_authorizer import decider
+from kubesim.server.apiserver.auth.expression_authorizer import cel_authorizer
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, AlwaysDeny, Rbac
 from kubesim.server.apiserver.auth.reviews import Reviews
@@ -74,8 +79,8 @@ from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpHooks
 from kubesim.server.apiserver.pages import Pages
 from kubesim.server.apiserver.served_faults import ServedFaults
-from kubesim.server.apiserver.storage.journal import Saved
-from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
+from kubesim.server.apiserver.storage.journal import SavedState
+from kubesim.server.apiserver.storage.remote import ExternalEtcd, RemoteServer
 from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
 from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.snapshot import Snapshot, read_snapshot
@@ -83,16 +88,19 @@ from kubesim.snapshot.restore import restored_store
 from kubesim.workload.sources import load
 
 HOST = "kubesim"  # the name of the server's simulated host
-BOOT_NS_MAX = 60 * SECOND  # of virtual time, for the nodes to register
-HOOKS_NS = 2 * SECOND  # a real apiserver runs this long, renewing its Lease, before it is ready
-RESUME_NS = SECOND  # for the components to load a stored cluster
+BOOT_NS_MAX = 60 * SECOND  # the virtual time that a new cluster gets for its nodes to register
+READY_DELAY_NS = 2 * SECOND  # a real apiserver runs this long, renewing its Lease, before it is ready
+RESUME_NS = SECOND  # the virtual time that the components get to load a stored cluster
 ETCD_WRITE_SECONDS = 0.02  # a slow etcd write; test suites rely on seeing the state between a deletion's two writes
 WATCH_HISTORY_EVENTS_MAX = 10_000
 Authorizer = Rbac | AlwaysAllow
 
 
 class Process:
-    """One server and the cluster behind it."""
+    """One API server and the cluster behind it. ``run`` starts it, and ``close`` releases its resources.
+
+    ``sources`` are the manifests to apply at startup. With ``as_json``, the line that announces the server's URL is printed as JSON.
+    """
 
     def __init__(self, flags: Flags, sources: Sequence[str] = (), as_json: bool = False) -> None:
         self.flags = flags
@@ -102,10 +110,10 @@ class Process:
         self.app: App
         self.guest: Guest | Stepped
         self.server: Listener
-        self.has_fallen_behind = False
-        self._remote: Remote | None = None
+        self.has_fallen_behind = False  # the external etcd compacted revisions that this server had not read
+        self._remote: ExternalEtcd | None = None  # set with --etcd-servers
         self.certificates: certificates.Directory
-        self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # set only for a full cluster
+        self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # set only if all components and etcd run here
         self.kubeconfig_path: Path
         self._files: ServerFiles
         self._issuer: Issuer
@@ -115,7 +123,8 @@ class Process:
     def url(self) -> str:
         """The server's URL."""
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(self.flags.bind_address, self.flags.bind_address)
-        return f"https://{f'[{host}]' if ':' in host else host}:{self.socket.getsockname()[1]}"
+        url_host = f"[{host}]" if ":" in host else host
+        return f"https://{url_host}:{self.socket.getsockname()[1]}"
 
     @cached_property
     def cluster(self) -> Cluster:
@@ -129,13 +138,13 @@ class Process:
 
     @cached_property
     def supervisor(self) -> Supervisor:
-        """Runs the user's controllers. If the cluster lacks components, it has access only to the apiserver."""
+        """The supervisor that runs the user's controllers. If the cluster lacks components, it has access only to the apiserver."""
         server = self.app.server
-        alone: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
-        return Supervisor(self.cluster_parts[1] if self.cluster_parts else alone, self.app.faults)
+        apiserver_only: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
+        return Supervisor(self.cluster_parts[1] if self.cluster_parts else apiserver_only, self.app.faults)
 
     def listen(self) -> None:
-        """Bind the port first, so that port errors are reported early. Raises CannotStart."""
+        """Bind the port. This is the first step of startup, so that a port in use is reported early. Raises CannotStart."""
         flags = self.flags
         family = socket.AF_INET6 if ":" in flags.bind_address else socket.AF_INET
         # asyncio disables Nagle's algorithm only if the protocol is explicit. Otherwise a two-part response waits 40 ms for an ACK.
@@ -159,13 +168,19 @@ class Process:
         except ValueError as error:
             raise BadFlags(str(error)) from None
         kinds = config.kinds
-        remote = await self._connect() if flags.etcd_servers else None
+        remote = await self._connect_to_etcd() if flags.etcd_servers else None
         with file_errors():
             saved = self._files.journal.read() if self._files.journal is not None else None
             kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, kinds)
         server = await self._start_apiserver(kernel, etcd, loop, kinds)
         modes = flags.authorization_mode.split(",")
-        authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
+        authorizer: Authorizer
+        if "AlwaysAllow" in modes:
+            authorizer = AlwaysAllow()
+        elif "RBAC" in modes:
+            authorizer = Rbac(server)
+        else:
+            authorizer = AlwaysDeny(server)
         self._issuer = Issuer(server, flags.service_account_issuer, self._files.token_keys)
         kubelets = self._start_components(config, etcd, server, authorizer)
         has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
@@ -174,7 +189,7 @@ class Process:
             add_storage(config, kernel, server)
         is_stepped = flags.time == "stepped"
         if remote is None:
-            if saved is None and snapshot is None:
+            if saved is None and snapshot is None:  # a new cluster: let it boot, then move its clock to the time at which serving starts
                 virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_quiet=True)
                 kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
             self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
@@ -186,11 +201,12 @@ class Process:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
         self._start_outbound(server, kubelets is not None)
         self._start_app(server, authorizer, kubelets, tokens, policy)
-        if saved is not None or snapshot is not None:  # only now, so that the components' writes reach stored webhooks
+        # Resume a stored cluster last, because the components' writes may call webhooks, which needs the outbound client.
+        if saved is not None or snapshot is not None:
             await self.guest.advance(RESUME_NS)
 
     def _read_dumps(self) -> Snapshot | None:
-        """The snapshot of ``--from``, whose Service CIDR replaces that of the flags."""
+        """Read the cluster dumps of ``--from``, if any. Their Service CIDR replaces ``--service-cluster-ip-range``."""
         if not self.flags.dumps:
             return None
         snapshot = read_snapshot(*self.flags.dumps)
@@ -198,8 +214,11 @@ class Process:
         _warn(snapshot.warnings)
         return snapshot
 
-    def _start_store(self, saved: Saved | None) -> tuple[Kernel, LocalEtcd]:
-        """Restore the kernel and the store from the last run. The clock never goes back, and no UID is reused."""
+    def _start_store(self, saved: SavedState | None) -> tuple[Kernel, LocalEtcd]:
+        """Create the kernel and the in-process etcd, and restore ``saved`` if the data directory has an earlier run.
+
+        The clock never goes back. After a restart, or with an external etcd, a revision is mixed into the seed so that no UID is reused.
+        """
         seed, is_stepped = self.flags.seed, self.flags.time == "stepped"
         if saved is not None:
             seed ^= saved.last_revision << 1
@@ -207,8 +226,8 @@ class Process:
         elif self._remote is not None:
             seed ^= self._remote.identity << 1
             start_ns = time.time_ns()
-        else:
-            start_ns = EPOCH_NS if is_stepped else time.time_ns() - BOOT_NS_MAX - HOOKS_NS
+        else:  # in real time, start in the past, so that the cluster has booted by now
+            start_ns = EPOCH_NS if is_stepped else time.time_ns() - BOOT_NS_MAX - READY_DELAY_NS
         kernel = Kernel(seed & SEED_MAX, start_ns)
         etcd = LocalEtcd(kernel)
         if self._files.journal is not None:
@@ -217,31 +236,34 @@ class Process:
             self._files.journal.attach(etcd.store, kernel)
         return kernel, etcd
 
-    async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop, served: KindRegistry) -> ApiServer:
+    async def _start_apiserver(
+        self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop, all_kinds: KindRegistry
+    ) -> ApiServer:
         flags, remote = self.flags, self._remote
-        kinds = served if flags.allows_privileged() else forbid_privileged(served)
+        kinds = all_kinds if flags.allows_privileged() else forbid_privileged(all_kinds)
         options: dict[str, Any] = {
             "kinds": kinds, "profile": flags.profile(), "service_cidr": flags.service_cluster_ip_range,
             "compaction_ns": flags.compaction_ns(), "track_fields": True, "watch_history_events_max": WATCH_HISTORY_EVENTS_MAX,
         }  # fmt: skip
-        server = ApiServer(kernel, etcd, **options) if remote is None else await self._join(kernel, loop, remote, options)
+        server = ApiServer(kernel, etcd, **options) if remote is None else await self._start_remote_apiserver(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.changed()
         if "kubelet" in flags.chosen_components():
             server.outside.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
-        if remote is None:  # only now, because stored webhooks and policies see these writes
-            _warn(bootstrap(server, self._served_requests(server)))
-        stored = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
-        if stored is not None and flags.service_cluster_ip_range not in (ranges := stored["spec"]["cidrs"]):
+        if remote is None:  # admission is configured first, because stored webhooks and policies see these writes
+            _warn(bootstrap(server, self._served_bootstrap_requests(server)))
+        service_cidr = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
+        if service_cidr is not None and flags.service_cluster_ip_range not in (ranges := service_cidr["spec"]["cidrs"]):
             _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
         IdentityLease(server, HOST if remote is None else f"{HOST}-{self.socket.getsockname()[1]}", USER).renew()
         keep_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
         return server
 
     def _start_components(self, config: ClusterConfig, etcd: LocalEtcd, server: ApiServer, authorizer: Authorizer) -> Kubelets | None:
+        """Start the controllers, scheduler and kubelets that ``--components`` selects. Return the kubelets, if any."""
         flags, kernel, remote = self.flags, server.kernel, self._remote
         chosen = flags.chosen_components()
-        links: list[DirectLink] = []
+        links: list[DirectLink] = []  # collects the components' in-process API clients
         controllers = None
         if "controller-manager" in chosen:
             controllers = start_controllers(config, kernel, server, flags.chosen_controllers(), links=links)
@@ -261,15 +283,17 @@ class Process:
         root_ca = self.certificates.authority.certificate.decode()
         for controller in controllers:
             if isinstance(controller, RootCaPublisher):
-                controller.data, controller.is_only_publisher = {"ca.crt": root_ca}, self._remote is None
+                controller.data = {"ca.crt": root_ca}
+                controller.is_only_publisher = self._remote is None
             elif isinstance(controller, TokensController):
-                controller.root_ca, controller.sign = root_ca, self._issuer.encode
+                controller.root_ca = root_ca
+                controller.sign = self._issuer.encode
 
     def _start_kubelets(self, config: ClusterConfig, server: ApiServer, links: list[DirectLink]) -> Kubelets:
         if config.snapshot is not None:
             return start_kubelets(config, server.kernel, server, links)
         stored = simulated_nodes(server.peek_all("nodes"), server.peek_all("leases.coordination.k8s.io"))
-        if self._remote is not None:  # the others may belong to another server
+        if self._remote is not None:  # stored nodes that are not in --nodes may belong to another server
             names = set(map(name_of, config.nodes))
             stored = [node for node in stored if name_of(node) in names]
         kubelets = start_kubelets(replace(config, nodes=()), server.kernel, server, links)
@@ -277,7 +301,9 @@ class Process:
         return kubelets
 
     def _start_outbound(self, server: ApiServer, runs_kubelets: bool) -> None:
-        flags, pods = self.flags, None
+        """Give the apiserver an HTTP client for webhooks and aggregated APIs."""
+        flags = self.flags
+        pods = None  # Python functions that respond in place of simulated Pods, such as metrics-server
         if runs_kubelets:
             pods = Callables(server.kernel)
             pods.register(metrics_api.PATH, metrics_api.MetricsApi(server, self.cluster_parts[1].usage if self.cluster_parts else None))
@@ -290,6 +316,7 @@ class Process:
     ) -> None:
         flags, kernel = self.flags, server.kernel
         routes = Routes()
+        # These four objects register callbacks with the server, which keeps them alive.
         CustomRoutes(routes, server.custom_resources)
         Groups(routes, server)
         CustomServices(server, USER)
@@ -299,7 +326,7 @@ class Process:
         issuer = self._issuer
         authenticator = Authenticator(tokens, issuer.user_of, flags.anonymous_auth)
         server.api_services.start()
-        server.dynamic.decide = decider(authorizer)
+        server.dynamic.decide = cel_authorizer(authorizer)
         app = self.app = App(server, self.guest.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote
@@ -313,21 +340,21 @@ class Process:
                 raise CannotStart(f"--audit-log-path {flags.audit_log_path}: {error.strerror}") from None
             self._cleanup.callback(app.audit.close)
         app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
-        served = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self.cluster_parts else None, _warn)
-        app.control = Control(server, self.guest, served)
+        served_faults = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self.cluster_parts else None, _warn)
+        app.control = Control(server, self.guest, served_faults)
         try:
-            served.add_file(flags.api_faults)
+            served_faults.add_file(flags.api_faults)
         except ValueError as error:
             raise BadFlags(f"--api-faults {error}") from None
         self.guest.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
         app.operations.writes.disabled_plugins = flags.disabled_plugins()
         app.channels = Streams(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)
-        place = f"{flags.advertise_address}:{flags.advertise_port}"
-        app.pages = Pages(routes, app.encoder, place, app.failing_checks, app.metrics, OpenApi(routes), issuer)
+        server_address = f"{flags.advertise_address}:{flags.advertise_port}"
+        app.pages = Pages(routes, app.encoder, server_address, app.failing_checks, app.metrics, OpenApi(routes), issuer)
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
 
-    async def _connect(self) -> Remote:
+    async def _connect_to_etcd(self) -> ExternalEtcd:
         """Connect to ``--etcd-servers`` and fill the local replica. Raises BadFlags, CannotStart."""
         flags = self.flags
         if self._sources:
@@ -339,43 +366,46 @@ class Process:
         except (OSError, ssl.SSLError) as error:
             raise CannotStart(f"the certificates for --etcd-servers: {error.strerror or error}") from None
         context.set_alpn_protocols(["h2"])
-        remote = self._remote = Remote(RemoteEtcd(flags.endpoints(), context))
+        remote = self._remote = ExternalEtcd(RemoteEtcd(flags.endpoints(), context))
         try:
             await remote.start()
         except EtcdError as error:
             raise CannotStart(f"--etcd-servers {flags.etcd_servers}: {error}") from None
         return remote
 
-    async def _join(self, kernel: Kernel, loop: asyncio.AbstractEventLoop, remote: Remote, options: dict[str, Any]) -> RemoteServer:
+    async def _start_remote_apiserver(
+        self, kernel: Kernel, loop: asyncio.AbstractEventLoop, remote: ExternalEtcd, options: dict[str, Any]
+    ) -> RemoteServer:
         """Start an apiserver on an external etcd and ensure that the default objects exist. Raises CannotStart."""
         self.guest = Guest(kernel, loop, self.flags.time_scale)
         remote.wake = self.guest.wake
-        remote.on_behind = self._fall_behind
+        remote.on_compacted = self._exit_after_compaction
         server = RemoteServer(kernel, remote, **options)
-        for request in (*bootstrap_requests(self.flags.service_cluster_ip_range), *self._served_requests(server)):
+        for request in (*bootstrap_requests(self.flags.service_cluster_ip_range), *self._served_bootstrap_requests(server)):
             if is_missing(server, request):
-                outcome = await server.settled(request)
+                outcome = await server.execute_with_retries(request)
                 if isinstance(outcome, ApiError) and outcome.code not in (404, 409):
                     raise CannotStart(f"--etcd-servers {self.flags.etcd_servers}: {outcome.message}")
         server.custom_resources.start()
         return server
 
-    def _served_requests(self, server: ApiServer) -> Iterator[Request]:
+    def _served_bootstrap_requests(self, server: ApiServer) -> Iterator[Request]:
         flags = self.flags
         proxy_authority = self.certificates.proxy_authority.certificate.decode()
-        place = (flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        return served_requests(server.now_text(), self._files.client_authorities, proxy_authority, *place)
+        network = (flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
+        return served_requests(server.now_text(), self._files.client_authorities, proxy_authority, *network)
 
-    def _fall_behind(self) -> None:
+    def _exit_after_compaction(self) -> None:
         print("kubesim serve: exiting because etcd compacted revisions that this server had not read; restart it", file=sys.stderr)
         self.has_fallen_behind = True
         if hasattr(self, "server"):
             self.server.end()
 
     async def run(self, on_ready: Callable[[], object] | None = None) -> None:
-        """Serve until told to stop. Raises CannotStart, BadFlags.
+        """Build the cluster and serve it until the listener stops. Raises CannotStart, BadFlags.
 
-        A standalone server prints its address, handles signals and tunes the collector. An embedded one calls ``on_ready``.
+        Without ``on_ready``, the server owns the process: it prints its address, handles signals and tunes Python's garbage collector. An
+        embedded server passes ``on_ready``, which is called once the port accepts connections.
         """
         self.flags.check()
         _warn(self.flags.warnings(bool(self._sources)))
@@ -420,7 +450,7 @@ def _warn(messages: Iterable[str]) -> None:
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """uvloop's loops where it is installed."""
+    """Return uvloop's event loop factory, or None (asyncio's default) if uvloop is not installed."""
     try:
         import uvloop
     except ImportError:
@@ -430,7 +460,7 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 
 def run(flags: Flags, sources: Sequence[str] = (), as_json: bool = False) -> None:
-    """Run a server to its end. Raises CannotStart, BadFlags."""
+    """Run a standalone server until it stops. Raises CannotStart, BadFlags."""
     process = Process(flags, sources, as_json)
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:

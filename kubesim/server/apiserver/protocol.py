@@ -1,7 +1,8 @@
-"""uvicorn's HTTP/1.1 protocol, extended with client certificates, SPDY upgrades and Go's more lenient parsing.
+"""The API server's connection handling: uvicorn's protocols, extended with client certificates, SPDY and Go's more lenient parsing.
 
-uvicorn's parser rejects non-standard methods before the application can return 405. Such a method is replaced with a standard one for
-parsing, and the original is kept.
+Three keys are added to the ASGI scope. ``kubesim.certificate`` is the verified client certificate, and ``kubesim.abort`` drops the
+connection. ``kubesim.method`` is the request's method if it is non-standard: uvicorn's parser would reject that before the application can
+return 405, so the parser is given a standard method instead.
 """
 
 import logging
@@ -17,7 +18,7 @@ from uvicorn.protocols.websockets.wsproto_impl import WSProtocol
 from kubesim.server.apiserver.auth.users import certificate_of
 from kubesim.server.apiserver.exec.spdy_session import UPGRADE, SpdySession
 
-KNOWN = frozenset((
+STANDARD_METHODS = frozenset((
     b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"CONNECT",
 ))  # fmt: skip
 HEAD_BYTES_MAX = 1 << 20  # request line and headers, as in Go's net/http
@@ -25,22 +26,22 @@ HEAD_TOO_LARGE = (
     b"HTTP/1.1 431 Request Header Fields Too Large\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
     b"431 Request Header Fields Too Large: limit is %d bytes" % HEAD_BYTES_MAX
 )
-URL_BYTES_MAX = 65_535  # what httptools can split
-REPLACEMENT = b"TRACE"
+URL_BYTES_MAX = 65_535  # httptools cannot parse a longer URL, so its query is split off first
+PLACEHOLDER_METHOD = b"TRACE"
 SPDY_PATHS = (b"/exec", b"/attach", b"/portforward")
-_LINE = re.compile(rb"([A-Z]{1,20}) [^ \r\n]+ HTTP/1\.[01]\r\n")
-_H2C = re.compile(rb"(?i)\r\nUpgrade: *h2c *(?=\r\n)")
+_REQUEST_LINE = re.compile(rb"([A-Z]{1,20}) [^ \r\n]+ HTTP/1\.[01]\r\n")
+_H2C_UPGRADE_HEADER = re.compile(rb"(?i)\r\nUpgrade: *h2c *(?=\r\n)")
 
 
 def configuration(app: Any, **options: Any) -> uvicorn.Config:
-    """uvicorn's settings for the API. It sends no pings: a client that does not read an exec stream cannot answer them."""
+    """Return uvicorn's settings. WebSocket pings are off, because a client that is not reading an exec stream cannot reply."""
     return uvicorn.Config(
         app, http=Protocol, ws=SocketProtocol, lifespan="off", log_level=logging.CRITICAL, access_log=False, server_header=False,
         interface="asgi3", proxy_headers=False, ws_ping_interval=None, ws_ping_timeout=None, **options,
     )  # fmt: skip
 
 
-class Joined:
+class CoalescingTransport:
     """A transport that coalesces the writes of one event loop iteration, such as headers and body, or many events.
 
     Each write costs a TLS record and a system call, which is more than most responses cost to produce.
@@ -60,7 +61,7 @@ class Joined:
         self._parts.append(data)
 
     def flush(self) -> None:
-        """Send what has been written."""
+        """Send the buffered data in one write."""
         if self._parts:
             data = self._parts[0] if len(self._parts) == 1 else b"".join(self._parts)
             self._parts.clear()
@@ -78,17 +79,17 @@ class Joined:
 
 
 class Protocol(HttpToolsProtocol):
-    """One connection."""
+    """The protocol of one HTTP/1.1 connection."""
 
     _certificate: Any = None
-    _odd_method = ""
-    _head_bytes = 0  # received since the parser last finished a head or delivered body bytes
+    _nonstandard_method = ""
+    _head_bytes = 0  # bytes received since the parser last completed a request's headers or delivered body bytes
 
     def connection_made(self, transport: Any) -> None:
         """Record the verified client certificate."""
         super().connection_made(transport)
         self._certificate = certificate_of(transport.get_extra_info("ssl_object"))
-        self._joined = Joined(transport, self.loop)
+        self._coalescing_transport = CoalescingTransport(transport, self.loop)
 
     def on_headers_complete(self) -> None:
         """Start the request. Its task runs in a later loop iteration, and so sees the values set here."""
@@ -100,17 +101,20 @@ class Protocol(HttpToolsProtocol):
         if query is not None:
             self.scope["query_string"] = query
         if self.cycle is not None:
-            self.cycle.transport = self._joined  # type: ignore[assignment]
+            self.cycle.transport = self._coalescing_transport  # type: ignore[assignment]
 
     def data_received(self, data: bytes) -> None:
         """Parse input, rewriting an unknown method and dropping an HTTP/2 upgrade offer."""
         if self.cycle is None or self.cycle.response_complete:
-            match = _LINE.match(data)
-            if match is not None and match[1] not in KNOWN:
-                self._odd_method = match[1].decode()
-                data = REPLACEMENT + data[match.end(1) :]
-            if match is not None and b"h2c" in data and (offer := _H2C.search(data, 0, data.find(b"\r\n\r\n") + 2)):
-                data = data[: offer.start()] + data[offer.end() :]  # the parser would stop before the body
+            match = _REQUEST_LINE.match(data)
+            if match is not None and match[1] not in STANDARD_METHODS:
+                self._nonstandard_method = match[1].decode()
+                data = PLACEHOLDER_METHOD + data[match.end(1) :]
+            if match is not None and b"h2c" in data:
+                headers_end = data.find(b"\r\n\r\n") + 2
+                offer = _H2C_UPGRADE_HEADER.search(data, 0, headers_end)
+                if offer:  # with this header, the parser would stop before the body
+                    data = data[: offer.start()] + data[offer.end() :]
         self._head_bytes += len(data)
         super().data_received(data)
         if self._head_bytes > HEAD_BYTES_MAX and not self.transport.is_closing():
@@ -118,17 +122,17 @@ class Protocol(HttpToolsProtocol):
             self.transport.close()
 
     def on_body(self, body: bytes) -> None:
-        """Take a part of the body, which has its own limit."""
+        """Handle a chunk of the body. Its bytes do not count against ``HEAD_BYTES_MAX``."""
         self._head_bytes = 0
         super().on_body(body)
 
     def on_message_begin(self) -> None:
-        """Begin a request."""
+        """Add kubesim's keys to the scope of a new request."""
         super().on_message_begin()
         self.scope["kubesim.certificate"] = self._certificate  # type: ignore[typeddict-unknown-key]
-        self.scope["kubesim.method"] = self._odd_method  # type: ignore[typeddict-unknown-key]
+        self.scope["kubesim.method"] = self._nonstandard_method  # type: ignore[typeddict-unknown-key]
         self.scope["kubesim.abort"] = self.transport.abort  # type: ignore[typeddict-unknown-key]
-        self._odd_method = ""
+        self._nonstandard_method = ""
 
     def _is_spdy(self) -> bool:
         return self._get_upgrade() == UPGRADE and self.url.partition(b"?")[0].endswith(SPDY_PATHS)
@@ -150,7 +154,7 @@ class Protocol(HttpToolsProtocol):
 
 
 class SocketProtocol(WSProtocol):
-    """A connection that has become a websocket."""
+    """The protocol of a connection that was upgraded to a WebSocket."""
 
     _certificate: Any = None
 

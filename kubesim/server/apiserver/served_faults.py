@@ -1,4 +1,8 @@
-"""The faults of a served cluster, from HTTP, the pytest fixture and ``--api-faults``."""
+"""Add and remove the injected faults of a served cluster, for ``/kubesim/faults``, the pytest fixture and ``--api-faults``.
+
+Every fault gets a number from the ``Injector``, which starts and ends it. An API fault, such as a conflict or a dropped watch event, also
+installs a rule that requests are matched against. A rule has its own id.
+"""
 
 from collections.abc import Callable, Iterable
 from functools import cache
@@ -15,26 +19,37 @@ from kubesim.kernel.loop import Kernel
 
 
 class ServedFaults:
-    """Injects faults into the served ``Cluster``. A server that lacks components has no Cluster and supports only API faults."""
+    """The faults of one server.
+
+    ``rules`` is the set of active API fault rules. ``injector`` returns the injector of the served ``Cluster``. It is None if the server
+    lacks some components; then only API faults are supported.
+    """
 
     def __init__(self, kernel: Kernel, rules: Faults, injector: Callable[[], Injector] | None, warn: Callable[[Iterable[str]], None]):
-        self.kernel, self.api, self._warn = kernel, rules, warn
+        self.kernel = kernel
+        self.api = rules
+        self._warn = warn
+        # Without a Cluster, this object is the injector's target: API faults need only ``kernel`` and ``api``.
         self._injector = injector or cache(lambda: Injector(cast(Target, self)))
-        self._kinds = None if injector else {name: kind for name, kind in all_kinds().items() if name in api.KINDS}
-        self._numbers: dict[int, int] = {}  # the id of a rule -> the number of its fault
+        self._allowed_kinds = None if injector else {name: kind for name, kind in all_kinds().items() if name in api.KINDS}
+        self._fault_numbers: dict[int, int] = {}  # the id of a rule -> the number of its fault
 
     def warn(self, problem: Problem) -> None:
         """Print a warning from the fault parser."""
         self._warn([str(problem)])
 
     def add(self, document: Any) -> list[Any]:
-        """Inject faults. Returns the rule for each untimed API fault, and the fault number for the others. Raises ValueError."""
-        return self._inject(from_value(document, self._injector().target, self._kinds, self.warn))
+        """Inject the faults of a parsed document. Raises ValueError.
+
+        The result has one item per fault: the rule of an API fault that is written as ``{kind: ...}`` without times, and otherwise the
+        fault's number.
+        """
+        return self._inject(from_value(document, self._injector().target, self._allowed_kinds, self.warn))
 
     def add_file(self, path: str) -> None:
         """Inject the faults of a file, if one is named. Raises ValueError."""
         if path:
-            self._inject(read_scenario(path, self._injector().target, self._kinds, self.warn))
+            self._inject(read_scenario(path, self._injector().target, self._allowed_kinds, self.warn))
 
     def _inject(self, faults: list[Fault]) -> list[Any]:
         self.api.check_room(sum(fault.kind.name in api.KINDS and not fault.at_ns for fault in faults))
@@ -43,18 +58,18 @@ class ServedFaults:
     def _begin(self, fault: Fault) -> Any:
         number = self._injector().begin(fault)
         if fault.kind.name in api.KINDS:
-            self._numbers[self.api.faults[-1].id] = number
+            self._fault_numbers[self.api.faults[-1].id] = number
         return self.api.faults[-1] if fault.is_rule else number
 
     def remove(self, rule_id: int) -> int:
-        """End the API fault with this rule; return how many there were."""
+        """End the API fault that has this rule id. Return 1, or 0 if there is no such rule."""
         count = self.api.remove(rule_id)
-        self._injector().end(self._numbers.pop(rule_id, 0))
+        self._injector().end(self._fault_numbers.pop(rule_id, 0))
         return count
 
     def clear(self) -> int:
-        """End all faults; return how many API faults there were."""
+        """End all faults, and return the number of API fault rules that were removed."""
         count = self.api.remove()
         self._injector().end_all()
-        self._numbers.clear()
+        self._fault_numbers.clear()
         return count

@@ -1,4 +1,4 @@
-"""A watch over a WebSocket: the same request as over HTTP, with one event in each message."""
+"""Serve a watch over a WebSocket, with one event in each message. This adapter lets ``app.py`` handle it like a watch over HTTP."""
 
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
@@ -7,7 +7,7 @@ Message = MutableMapping[str, Any]
 
 
 class SocketWatch:
-    """Presents a WebSocket as the ASGI ``receive`` and ``send`` of a GET. A refusal is sent in place of the upgrade."""
+    """Presents a WebSocket as the ASGI ``receive`` and ``send`` of a GET. An error response is sent in place of the upgrade."""
 
     def __init__(self, receive: Callable[[], Awaitable[Message]], send: Callable[[Message], Awaitable[None]], protocols: list[str]) -> None:
         self._receive = receive
@@ -16,30 +16,31 @@ class SocketWatch:
         self._content_type: bytes | None = None  # set once the upgrade is accepted
 
     async def receive(self) -> Message:
-        """An empty body, and later the end of the connection."""
+        """Return an empty request body for each WebSocket message, and ``http.disconnect`` when the client closes."""
         is_closed = (await self._receive())["type"] == "websocket.disconnect"
         return {"type": "http.disconnect"} if is_closed else {"type": "http.request", "body": b""}
 
     async def send(self, message: Message) -> None:
-        """Send a part of the response."""
+        """Translate an ASGI HTTP response message to WebSocket messages. Status 200 accepts the upgrade."""
         if message.get("status") == 200:
             self._content_type = dict(message["headers"]).get(b"content-type", b"")
             await self._send({"type": "websocket.accept", "subprotocol": self._protocol})
         elif self._content_type is None:
             await self._send({**message, "type": f"websocket.{message['type']}"})
         else:
-            for event in _messages(message["body"], b"json" in self._content_type):
+            for event in _split_events(message["body"], b"json" in self._content_type):
                 await self._send({"type": "websocket.send", **event})
             if not message.get("more_body"):
                 await self._send({"type": "websocket.close"})
 
 
-def _messages(data: bytes, is_json: bool) -> list[dict[str, Any]]:
+def _split_events(data: bytes, is_json: bool) -> list[dict[str, Any]]:
+    """Split the bytes of a watch response into one text or binary payload per event."""
     if is_json:
         return [{"text": line.decode() + "\n"} for line in data.split(b"\n") if line]
-    found, start = [], 0
-    while start < len(data):  # protobuf, each event after its length
+    messages, start = [], 0
+    while start < len(data):  # in protobuf, each event is preceded by its length in four bytes
         end = start + 4 + int.from_bytes(data[start : start + 4])
-        found.append({"bytes": data[start + 4 : end]})
+        messages.append({"bytes": data[start + 4 : end]})
         start = end
-    return found
+    return messages

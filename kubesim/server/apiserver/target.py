@@ -1,6 +1,6 @@
-"""Parse a URL into upstream's RequestInfo, without checking that the resource exists.
+"""Parse a request's method and URL into its verb, resource, namespace and name, without checking that the resource exists.
 
-Upstream: apiserver/pkg/endpoints/request/requestinfo.go.
+Upstream: apiserver/pkg/endpoints/request/requestinfo.go (RequestInfo).
 """
 
 from typing import NamedTuple
@@ -11,7 +11,7 @@ NAMESPACE_SUBRESOURCES = ("status", "finalize")
 
 
 class Target(NamedTuple):
-    """A parsed request. If ``is_resource`` is False, only ``path`` and ``verb`` are set. ``parts`` are the segments after the resource."""
+    """What a request addresses. For a non-resource URL, ``is_resource`` is False and only ``path`` and ``verb`` are set."""
 
     is_resource: bool
     verb: str
@@ -23,26 +23,26 @@ class Target(NamedTuple):
     resource: str = ""
     subresource: str = ""
     name: str = ""
-    parts: tuple[str, ...] = ()
+    parts: tuple[str, ...] = ()  # the path segments from the resource on, such as ("pods", "web", "log")
 
 
 def parse_target(method: str, path: str, is_watch: bool, name_in_selector: str = "") -> Target:
-    """The target of a request; ``path`` is still quoted, ``is_watch`` and ``name_in_selector`` come from its query."""
+    """Parse a request. ``path`` is still percent-encoded. ``is_watch`` and ``name_in_selector`` come from the query."""
     segments = [unquote(segment) for segment in path.strip("/").split("/")] if path.strip("/") else []
-    plain = Target(False, method.lower(), path)
+    non_resource = Target(False, method.lower(), path)
     if len(segments) < 3 or segments[0] not in ("api", "apis"):
-        return plain
+        return non_resource
     prefix, rest = segments[0], segments[1:]
     group = ""
     if prefix == "apis":
         if len(rest) < 3:
-            return plain
+            return non_resource
         group, rest = rest[0], rest[1:]
     version, rest = rest[0], rest[1:]
     verb = METHOD_VERBS.get(method, "")
     if rest and rest[0] in ("watch", "proxy"):
         if len(rest) < 2:
-            return plain
+            return non_resource
         verb, rest = rest[0], rest[1:]
     namespace = ""
     if rest[0] == "namespaces" and len(rest) > 1:

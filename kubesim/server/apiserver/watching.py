@@ -1,4 +1,6 @@
-"""Watch streams: initial events, changes, bookmarks and timeouts. Each stream has one task, and streams share encoded events.
+"""The server side of a watch over HTTP: initial events, changes, bookmarks and timeouts.
+
+``app.py`` runs one task for each ``WatchStream``. It calls ``wait`` and ``take`` in a loop, and sends the bytes to the client.
 
 Without a resourceVersion (or with "0"), a watch starts with an ADDED event for each existing object; otherwise it resumes from that
 version. With ``sendInitialEvents=true``, an annotated bookmark ends the initial events. Bookmarks are sent about once a minute, and before
@@ -21,13 +23,13 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.read import UINT64_MAX
 from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import SECOND
-from kubesim.server.apiserver.discovery.custom_routes import Converted
+from kubesim.server.apiserver.discovery.custom_routes import WebhookView
 from kubesim.server.apiserver.encoding import protobuf, representations
 from kubesim.server.apiserver.encoding.encoder import Encoder
-from kubesim.server.apiserver.encoding.media import JSON, PARTIAL_LIST, PROTOBUF, TABLE, Form
+from kubesim.server.apiserver.encoding.media import JSON, PARTIAL_LIST, PROTOBUF, TABLE, ResponseFormat
 from kubesim.server.apiserver.faults import WatchFaults, too_old
-from kubesim.server.apiserver.faulty_watch import Cut, FaultyWatch
-from kubesim.server.apiserver.outbound.converting import Converting
+from kubesim.server.apiserver.faulty_watch import FaultyWatch, WatchCut
+from kubesim.server.apiserver.outbound.converting import ConversionQueue
 from kubesim.types import Object
 
 INITIAL_END = "k8s.io/initial-events-end"
@@ -39,7 +41,7 @@ TIMEOUT_SECONDS_MIN = 1800  # default timeout; upstream picks randomly between t
 
 
 def is_true(text: str | None) -> bool:
-    """Parse a boolean query parameter. As in upstream, anything but the two false spellings is true."""
+    """Parse a boolean query parameter. As in upstream, any value but "false" and "0" is true."""
     return text is not None and text.lower() not in ("false", "0")
 
 
@@ -48,12 +50,12 @@ def check_options(options: Mapping[str, str]) -> None:
     match, initial = options.get("resourceVersionMatch"), options.get("sendInitialEvents")
     if not match and initial is None and options.get("resourceVersion", "") in ("", "0"):
         match, initial = NOT_OLDER_THAN, "true"  # the defaults for such a watch
-    found: list[str] = []
+    messages: list[str] = []
     if initial is not None and match != NOT_OLDER_THAN:
-        found.append("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan")
+        messages.append("sendInitialEvents requires setting resourceVersionMatch to NotOlderThan")
     if match and initial is None:
-        found.append("resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided")
-    errors = [field.forbidden("resourceVersionMatch", message) for message in found]
+        messages.append("resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided")
+    errors = [field.forbidden("resourceVersionMatch", message) for message in messages]
     if match and match != NOT_OLDER_THAN:
         errors.append(field.not_supported("resourceVersionMatch", match, (NOT_OLDER_THAN,)))
     if match and options.get("continue"):
@@ -71,56 +73,65 @@ def parse_version(text: str) -> int:
 
 
 class EventEncoder:
-    """Encodes the events of one stream. Streams with the same representation share the encoded bytes."""
+    """Encodes the events of one watch. Plain JSON comes from the ``Encoder``'s cache, which all watches share.
 
-    def __init__(self, encoder: Encoder, kind: Kind, form: Form, include: str, view: Any, now_ns: Callable[[], int]) -> None:
+    ``include`` is the ``includeObject`` parameter of a Table. ``view``, unless it is None, converts stored objects to the requested
+    version.
+    """
+
+    def __init__(self, encoder: Encoder, kind: Kind, fmt: ResponseFormat, include: str, view: Any, now_ns: Callable[[], int]) -> None:
         self._encoder = encoder
         self._kind = kind
-        self._form = form
+        self._format = fmt
         self._include = include
         self._view = view
         self._now_ns = now_ns
         self._sent_columns = False
 
     @property
-    def is_impossible(self) -> bool:
-        """Whether the requested representation cannot hold a single object. Such a watch ends before its first event."""
-        return self._form.transform == PARTIAL_LIST
+    def is_unsupported(self) -> bool:
+        """Whether the requested format is a list type, which cannot represent an event. Such a watch ends at once."""
+        return self._format.transform == PARTIAL_LIST
 
     def encode(self, type_: str, stored: Object, shown: Object | None = None) -> bytes:
-        """The bytes of an event, with the frame of the stream's media type; ``shown`` is the object as a webhook has converted it."""
-        form, obj = self._form, stored if shown is None else shown
+        """Encode and frame one event. ``shown`` is the object in the requested version, if a webhook has already converted it."""
+        fmt = self._format
+        obj = stored if shown is None else shown
         if shown is None and self._view is not None and type_ != "ERROR":
             obj = self._view.shown(stored)
-        if type_ not in ("BOOKMARK", "ERROR") and form.media == JSON and not form.transform and self._view is None:
-            text = self._encoder.gone(obj, self._kind) if type_ == "DELETED" else self._encoder.stored(obj, self._kind)
+        if type_ not in ("BOOKMARK", "ERROR") and fmt.media == JSON and not fmt.transform and self._view is None:
+            text = self._encoder.deleted_json(obj, self._kind) if type_ == "DELETED" else self._encoder.stored_json(obj, self._kind)
             return b'{"type":"%s","object":%s}\n' % (type_.encode(), text)
-        if form.transform and type_ != "ERROR":
-            obj = self._transformed(stored, obj)
+        if fmt.transform and type_ != "ERROR":
+            obj = self._transform(stored, obj)
         else:
-            obj = self._encoder.completed(obj) if type_ != "BOOKMARK" else obj
-        if form.media == JSON:
+            obj = self._encoder.with_empty_fields(obj) if type_ != "BOOKMARK" else obj
+        if fmt.media == JSON:
             return b'{"type":"%s","object":%s}\n' % (type_.encode(), self._encoder.json(obj))
-        if form.media == PROTOBUF:
+        if fmt.media == PROTOBUF:
             return protobuf.watch_frame(type_, obj)
-        raise ValueError(f"form: {form.media}: expected JSON or protobuf")
+        raise ValueError(f"form: {fmt.media}: expected JSON or protobuf")
 
-    def _transformed(self, stored: Object, obj: Object) -> Object:
-        form = self._form
-        if form.transform != TABLE:
-            return representations.partial(stored, form.version, self._kind)
+    def _transform(self, stored: Object, obj: Object) -> Object:
+        """Convert an object to PartialObjectMetadata or to a one-row Table. Only the first Table has column definitions."""
+        fmt = self._format
+        if fmt.transform != TABLE:
+            return representations.partial(stored, fmt.version, self._kind)
         metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
-        answer = representations.table([stored], metadata, self._kind, self._now_ns(), self._include, form)
+        table = representations.table([stored], metadata, self._kind, self._now_ns(), self._include, fmt)
         if self._include == "Object":
-            answer["rows"][0]["object"] = self._encoder.completed(obj)
+            table["rows"][0]["object"] = self._encoder.with_empty_fields(obj)
         if self._sent_columns:
-            answer["columnDefinitions"] = None
+            table["columnDefinitions"] = None
         self._sent_columns = True
-        return answer
+        return table
 
 
-class Stream:
-    """One open watch. With ``read_at``, its initial state is that of this earlier revision, as on an apiserver that lags."""
+class WatchStream:
+    """One open watch. Raises ApiError for invalid options.
+
+    A nonzero ``read_at`` injects a stale read: the initial events show that earlier revision, as on an apiserver that lags.
+    """
 
     def __init__(
         self, server: ApiServer, resource: Resource, namespace: str, options: Mapping[str, str], encode: EventEncoder, read_at: int = 0
@@ -128,19 +139,20 @@ class Stream:
         self._server = server
         self._resource = resource
         self._encode = encode
-        self._ready = asyncio.Event()
-        self._bookmarks = is_true(options.get("allowWatchBookmarks"))
-        self._first: list[tuple[str, Object]] = []  # events to send before those of the watch
-        self._faulty: FaultyWatch | None = None
-        self._converting: Converting | None = None
+        self._ready = asyncio.Event()  # set when ``take`` should be called
+        self._allows_bookmarks = is_true(options.get("allowWatchBookmarks"))
+        self._queued_events: list[tuple[str, Object]] = []  # (type, object) to send before the next events from the store
+        self._faulty_watch: FaultyWatch | None = None
+        self._conversions: ConversionQueue | None = None
         self._end_timer = 0
         self._is_timed_out = False
-        self._is_frozen = self._has_missed = False
-        self._is_in_gap = False
-        self.gap_seconds = 0.0  # real time between the two events of a Pod's immediate deletion
+        self._is_frozen = False
+        self._has_missed_events = False  # events arrived while the stream was frozen
+        self._is_in_gap = False  # a DELETED event is being delayed by ``gap_seconds``
+        self.gap_seconds = 0.0  # real time by which a DELETED event is delayed if it directly follows the object's MODIFIED
         self.is_over = False
         check_options(options)
-        if encode.is_impossible:
+        if encode.is_unsupported:
             self.is_over = True
             return
         labels, fields = options.get("labelSelector", ""), options.get("fieldSelector", "")
@@ -149,7 +161,7 @@ class Stream:
         wants_initial = is_true(options["sendInitialEvents"]) if "sendInitialEvents" in options else version == 0
         selection = {"namespace": namespace, "label_selector": labels, "field_selector": fields}
         if wants_initial:
-            self._begin_with_state(selection, "sendInitialEvents" in options, read_at)
+            self._start_with_initial_events(selection, "sendInitialEvents" in options, read_at)
         else:
             try:
                 self._watch = server.watch(
@@ -164,50 +176,53 @@ class Stream:
             self._poll_leases(namespace)
 
     def _poll_leases(self, namespace: str) -> None:
-        """Node Leases are renewed when they are read, so an open watch must keep reading them."""
+        """List the Leases periodically. kubesim renews Node Leases only when they are read, so a watch alone would see no renewals."""
         if not self.is_over:
             self._server.submit(Request("list", LEASES, namespace), lambda outcome: None)
             self._server.kernel.after(LEASE_POLL_NS, self._poll_leases, namespace, priority=PRIORITY_STANDING)
 
-    def _begin_with_state(self, selection: dict[str, str], marked: bool, read_at: int) -> None:
+    def _start_with_initial_events(self, selection: dict[str, str], marks_end: bool, read_at: int) -> None:
+        """Queue an ADDED event for each object, and watch from there. ``marks_end`` adds the annotated bookmark."""
         name = self._resource.name
         if read_at:
             selectors = {"labelSelector": selection["label_selector"], "fieldSelector": selection["field_selector"]}
             options = {"resourceVersion": str(read_at), "resourceVersionMatch": "Exact", **selectors}
-            items, revision = self._server.call(Request("list", name, selection["namespace"], options=options))["items"], read_at
+            items = self._server.call(Request("list", name, selection["namespace"], options=options))["items"]
+            revision = read_at
             self._watch = self._server.watch(name, revision=read_at, on_ready=self._ready.set, **selection)
         else:
             items, revision, self._watch = self._server.watch_list(name, on_ready=self._ready.set, **selection)
-        self._first = [("ADDED", obj) for obj in items]
-        if marked and self._bookmarks:
-            bookmark = self._bookmark(revision)
+        self._queued_events = [("ADDED", obj) for obj in items]
+        if marks_end and self._allows_bookmarks:
+            bookmark = self._bookmark_object(revision)
             bookmark["metadata"]["annotations"] = {INITIAL_END: "true"}
-            self._first.append(("BOOKMARK", bookmark))
+            self._queued_events.append(("BOOKMARK", bookmark))
 
-    def _bookmark(self, revision: int) -> Object:
+    def _bookmark_object(self, revision: int) -> Object:
         resource = self._resource
         return {"kind": resource.kind.kind, "apiVersion": resource.api_version, "metadata": {"resourceVersion": str(revision)}}
 
     def take(self) -> bytes:
-        """The pending bytes, possibly none."""
+        """Remove the pending events and return them encoded. The result may be empty."""
         if self._is_frozen:
-            self._has_missed |= self._ready.is_set()
+            self._has_missed_events |= self._ready.is_set()
             self._ready.clear()
             return b""
-        events: Sequence[tuple[Any, ...]]
-        events, self._first = self._first, []
+        events: Sequence[tuple[Any, ...]]  # (type, stored object), followed by the converted object if a webhook converts it
+        events, self._queued_events = self._queued_events, []
         if not self.is_over:
             self._ready.clear()
             try:
-                events += [(event.type, event.obj) for event in (self._watch if self._faulty is None else self._faulty).take()]
+                source = self._watch if self._faulty_watch is None else self._faulty_watch
+                events += [(event.type, event.obj) for event in source.take()]
             except ApiError as error:
                 events.append(("ERROR", error.status))
-            except Cut:
+            except WatchCut:
                 self.is_over = True
         if self.gap_seconds:
-            events = self._before_gap(events)
-        if self._converting is not None:
-            events = self._converting.through(events)
+            events = self._split_at_deletion(events)
+        if self._conversions is not None:
+            events = self._conversions.process(events)
         self.is_over = self.is_over or any(event[0] == "ERROR" for event in events)
         data = b"".join([self._encode.encode(*event) for event in events])
         if self._is_timed_out:
@@ -223,18 +238,24 @@ class Stream:
         self._is_timed_out = True
         self._ready.set()
 
-    def _before_gap(self, events: Sequence[tuple[Any, ...]]) -> Sequence[tuple[Any, ...]]:
-        """Delay a DELETED event that directly follows the object's MODIFIED, so that client caches briefly show it terminating."""
-        was_in_gap, self._is_in_gap = self._is_in_gap, False
-        for index, (first, second) in enumerate(pairwise(() if was_in_gap else events), 1):
-            if (first[0], second[0]) == ("MODIFIED", "DELETED") and first[1]["metadata"]["uid"] == second[1]["metadata"]["uid"]:
-                self._first, self._is_in_gap = [*events[index:]], True
+    def _split_at_deletion(self, events: Sequence[tuple[Any, ...]]) -> Sequence[tuple[Any, ...]]:
+        """Return the events to send now, and queue the rest from a DELETED that directly follows the same object's MODIFIED.
+
+        The delay lets client caches briefly show the object as terminating. The batch that follows a delay is not split again.
+        """
+        if self._is_in_gap:
+            self._is_in_gap = False
+            return events
+        for index, ((first_type, first), (second_type, second)) in enumerate(pairwise(events), 1):
+            if (first_type, second_type) == ("MODIFIED", "DELETED") and first["metadata"]["uid"] == second["metadata"]["uid"]:
+                self._queued_events = [*events[index:]]
+                self._is_in_gap = True
                 return events[:index]
         return events
 
     def expire(self, error: ApiError) -> None:
         """Send only this error, and end the stream."""
-        self._first = [("ERROR", error.status)]
+        self._queued_events = [("ERROR", error.status)]
         self.is_over = True
 
     def freeze(self) -> None:
@@ -243,27 +264,27 @@ class Stream:
 
     def thaw(self) -> None:
         """Resume, or end with 410 if there have been events since ``freeze``."""
-        if self._is_frozen and (self._has_missed or self._ready.is_set()):
+        if self._is_frozen and (self._has_missed_events or self._ready.is_set()):
             self.expire(too_old())
             self._ready.set()
         self._is_frozen = False
 
     @property
     def is_ready(self) -> bool:
-        """Whether there is something to take."""
+        """Whether ``take`` should be called, usually because events are pending."""
         return self._ready.is_set()
 
-    def meet(self, faults: WatchFaults) -> None:
+    def apply_faults(self, faults: WatchFaults) -> None:
         """Apply faults to all later events."""
         if not self.is_over:
-            self._faulty = FaultyWatch(self._watch, faults, self._server.kernel, self._ready.set)
+            self._faulty_watch = FaultyWatch(self._watch, faults, self._server.kernel, self._ready.set)
 
-    def convert(self, view: Converted) -> None:
+    def convert_with(self, view: WebhookView) -> None:
         """Convert events to another version through a conversion webhook."""
-        self._converting = Converting(self._server, view, self._ready.set)
+        self._conversions = ConversionQueue(self._server, view, self._ready.set)
 
     async def wait(self, seconds: float) -> bool:
-        """Wait until there is something to take; False when ``seconds`` have passed."""
+        """Wait until ``take`` should be called. Return False if ``seconds`` pass first."""
         if self._is_in_gap:
             await asyncio.sleep(self.gap_seconds)
             return True
@@ -277,15 +298,16 @@ class Stream:
         return True
 
     def wake(self) -> None:
-        """End a wait."""
+        """Make ``wait`` return."""
         self._ready.set()
 
     def bookmark(self) -> bytes:
-        """The bytes of a bookmark, none for a client that did not ask for them."""
-        is_late = (self._faulty is not None and self._faulty.is_held) or (self._converting is not None and self._converting.is_busy)
-        if not self._bookmarks or self.is_over or is_late or self._is_frozen:
+        """Return an encoded bookmark. It is empty if the client did not request bookmarks, or if earlier events are still withheld."""
+        is_delaying = self._faulty_watch is not None and self._faulty_watch.is_delaying
+        is_converting = self._conversions is not None and self._conversions.is_busy
+        if not self._allows_bookmarks or self.is_over or is_delaying or is_converting or self._is_frozen:
             return b""
-        return self._encode.encode("BOOKMARK", self._bookmark(self._server.store.revision))
+        return self._encode.encode("BOOKMARK", self._bookmark_object(self._server.store.revision))
 
     def close(self) -> None:
         """Stop the watch."""

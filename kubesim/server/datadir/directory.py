@@ -1,9 +1,9 @@
-"""A locked data directory and its files. All calls block.
+"""The data directory in which ``kubesim etcd`` and ``kubesim serve`` persist their state. All calls block.
 
-::
+It contains these files::
 
     lock                 locked while a process uses the directory
-    wal/<number>.wal     log segments, in the format of kubesim.etcd.wal
+    wal/<number>.wal     segments of the write-ahead log, in the format of kubesim.etcd.wal
     snap/<index>.snap    snapshots: magic, format version, CRC-32 of the payload, payload
 """
 
@@ -17,9 +17,10 @@ from kubesim.filesystem import FileSystem
 
 SNAPSHOT_MAGIC = b"KSIMSNAP\x01"
 SNAPSHOTS_KEPT = 2
-RELEASE_SECONDS_MAX = 1.0  # a child forked just before its parent was killed briefly holds the parent's lock and sockets
-RELEASE_LOOK_SECONDS = 0.02
-NUMBERED = "[0-9a-f]" * 16
+# How long to wait for an earlier process to release the lock. A child that it forked just before it was killed may briefly hold it.
+RELEASE_SECONDS_MAX = 1.0
+RELEASE_LOOK_SECONDS = 0.02  # the interval between attempts to take the lock
+NUMBER_GLOB = "[0-9a-f]" * 16  # the stem of a segment's or a snapshot's file name
 
 
 class BadDataDir(Exception):
@@ -37,7 +38,7 @@ class Directory:
         self._lock: int | None = None
 
     def open(self) -> None:
-        """Create what is missing and take the lock. Raises BadDataDir."""
+        """Create the directories if necessary, take the lock, and delete half-written files. Raises BadDataDir."""
         try:
             for path in (self.path, self.wal, self.snap):
                 path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -45,7 +46,7 @@ class Directory:
         except OSError as error:
             raise BadDataDir(f"cannot use the data directory {self.path}: {error.strerror}") from None
         deadline = time.monotonic() + RELEASE_SECONDS_MAX
-        while not _lock(self._lock):
+        while not _try_lock(self._lock):
             if time.monotonic() > deadline:
                 self.close()
                 raise BadDataDir(f"the data directory {self.path} is in use by another process")
@@ -54,22 +55,22 @@ class Directory:
             self.files.delete(part)  # half-written by a crash
 
     def close(self) -> None:
-        """Unlock it."""
+        """Release the lock."""
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
 
     def segments(self) -> list[tuple[int, Path]]:
-        """Return the segments of the log, by number."""
-        return sorted((int(path.stem, 16), path) for path in self.wal.glob(f"{NUMBERED}.wal"))
+        """Return (number, path) of each log segment, oldest first."""
+        return sorted((int(path.stem, 16), path) for path in self.wal.glob(f"{NUMBER_GLOB}.wal"))
 
     def segment_path(self, number: int) -> Path:
         """Return the path of a segment."""
         return self.wal / f"{number:016x}.wal"
 
     def snapshots(self) -> list[tuple[int, Path]]:
-        """Return the snapshots, by index."""
-        return sorted((int(path.stem, 16), path) for path in self.snap.glob(f"{NUMBERED}.snap"))
+        """Return (index, path) of each snapshot, oldest first."""
+        return sorted((int(path.stem, 16), path) for path in self.snap.glob(f"{NUMBER_GLOB}.snap"))
 
     def snapshot_bytes(self) -> int:
         """Return the size of the newest snapshot, or 0 without one."""
@@ -82,20 +83,22 @@ class Directory:
     def read_snapshot(self, path: Path) -> bytes:
         """Return the payload of a snapshot. Raises BadDataDir."""
         data = path.read_bytes()
-        head = len(SNAPSHOT_MAGIC)
-        if data[: head - 1] == SNAPSHOT_MAGIC[:-1] and data[head - 1 : head] > SNAPSHOT_MAGIC[-1:]:
+        magic_size = len(SNAPSHOT_MAGIC)
+        # The last byte of the magic is the format version.
+        if data[: magic_size - 1] == SNAPSHOT_MAGIC[:-1] and data[magic_size - 1 : magic_size] > SNAPSHOT_MAGIC[-1:]:
             raise BadDataDir(f"the snapshot {path} was written by a newer version")
-        if data[:head] != SNAPSHOT_MAGIC or crc32(data[head + 4 :]).to_bytes(4, "big") != data[head : head + 4]:
+        if data[:magic_size] != SNAPSHOT_MAGIC or crc32(data[magic_size + 4 :]).to_bytes(4, "big") != data[magic_size : magic_size + 4]:
             raise BadDataDir(f"the snapshot {path} is damaged: it does not match its checksum")
-        return data[head + 4 :]
+        return data[magic_size + 4 :]
 
     def prune(self, first_segment: int) -> None:
         """Delete the segments before ``first_segment``, and all but the newest snapshots."""
-        for _, path in (*(each for each in self.segments() if each[0] < first_segment), *self.snapshots()[:-SNAPSHOTS_KEPT]):
+        old_segments = [(number, path) for number, path in self.segments() if number < first_segment]
+        for _, path in (*old_segments, *self.snapshots()[:-SNAPSHOTS_KEPT]):
             self.files.delete(path)
 
 
-def _lock(handle: int) -> bool:
+def _try_lock(handle: int) -> bool:
     """Lock a file; False if another process holds the lock."""
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)

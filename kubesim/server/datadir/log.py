@@ -1,4 +1,7 @@
-"""The log manager: appends records to the segments of a data directory and reads them back. All calls block."""
+"""The write-ahead log of a data directory, for ``kubesim etcd`` and ``kubesim serve``. All calls block.
+
+The log is a sequence of numbered files (segments). A running CRC continues from each segment to the next, so a missing one is detected.
+"""
 
 from collections.abc import Iterable, Iterator
 
@@ -8,12 +11,15 @@ from kubesim.server.datadir.directory import BadDataDir, Directory
 
 
 class SegmentLog:
-    """A write-ahead log: exhaust ``replay``, then ``rotate``, then ``append``. A call that raised OSError can be repeated."""
+    """Reads and appends the records of a log. With ``is_synced=False``, appends skip fsync.
+
+    At startup, iterate over all of ``replay`` and call ``rotate`` before the first ``append``. A call that raised OSError can be repeated.
+    """
 
     def __init__(self, directory: Directory, is_synced: bool = True) -> None:
-        self.number = 0  # of the current segment
-        self.segment_bytes = 0  # written to it successfully
-        self.total_bytes = 0  # replayed and appended; the owner resets it at a snapshot
+        self.number = 0  # the number of the current segment
+        self.segment_bytes = 0  # bytes successfully written to the current segment
+        self.total_bytes = 0  # bytes replayed and appended; the caller resets this when it takes a snapshot
         self.sync_count = 0
         self._directory = directory
         self._is_synced = is_synced
@@ -22,7 +28,10 @@ class SegmentLog:
         self._has_failed = False
 
     def replay(self) -> Iterator[wal.Record]:
-        """Yield every record and cut off a torn tail; ``number`` is the segment being read. Raises BadDataDir, OSError."""
+        """Yield every record, and truncate a last record that a crash left incomplete. Raises BadDataDir, OSError.
+
+        During the iteration, ``number`` is the segment that is being read.
+        """
         segments = self._directory.segments()
         for number, path in segments:
             data = path.read_bytes()
@@ -51,18 +60,20 @@ class SegmentLog:
         data, crc = wal.encode(records, self._crc)
         if self._has_failed:  # after a failed write or sync, the bytes past the last good record are unknown
             files.cut(self._handle, self.segment_bytes)
-        self._has_failed = True
+        self._has_failed = True  # stays set if the write or the sync raises
         files.write_all(self._handle, data, self.segment_bytes)
         if self._is_synced:
             files.sync(self._handle)
             self.sync_count += 1
-        self._has_failed, self._crc = False, crc
+        self._has_failed = False
+        self._crc = crc
         self.segment_bytes += len(data)
         self.total_bytes += len(data)
 
     def rotate(self, records: Iterable[wal.Record] = ()) -> None:
         """Continue in a new segment that begins with ``records``. After an OSError the current segment stays in use."""
-        files, path = self._directory.files, self._directory.segment_path(self.number + 1)
+        files = self._directory.files
+        path = self._directory.segment_path(self.number + 1)
         data, crc = wal.encode(records, self._crc)
         data = wal.begin(self.number + 1, self._crc) + data
         handle = files.create(path)
@@ -76,7 +87,10 @@ class SegmentLog:
             files.delete(path)
             raise
         self.close()
-        self._handle, self.number, self._crc, self.segment_bytes = handle, self.number + 1, crc, len(data)
+        self._handle = handle
+        self.number += 1
+        self._crc = crc
+        self.segment_bytes = len(data)
 
     def close(self) -> None:
         """Close the current segment."""

@@ -1,4 +1,4 @@
-"""gRPC message framing: a compression flag (1 byte), the length (u32) and the message."""
+"""gRPC message framing. On the wire, each message is preceded by a compression flag (1 byte) and its length (4 bytes, big-endian)."""
 
 from collections.abc import Iterator
 from struct import Struct
@@ -16,42 +16,42 @@ class TooLarge(Exception):
 
 
 def packed(data: bytes) -> bytes:
-    """Return a message with its prefix."""
+    """Prepend the prefix of an uncompressed message."""
     return _PREFIX.pack(0, len(data)) + data
 
 
 class Messages:
-    """Cuts a stream of bytes into messages, each byte copied twice at most."""
+    """Splits a stream of bytes into messages of at most ``bytes_max`` bytes. Each byte is copied at most twice."""
 
-    __slots__ = ("_parts", "_size", "_wanted", "bytes_max")
+    __slots__ = ("_buffered_size", "_chunks", "_needed_size", "bytes_max")
 
     def __init__(self, bytes_max: int = 1 << 32) -> None:
         self.bytes_max = bytes_max
-        self._parts: list[bytes] = []  # of a message that is not complete
-        self._size = 0  # of the parts
-        self._wanted = 0  # bytes needed before parsing can continue
+        self._chunks: list[bytes] = []  # what has arrived of an incomplete message
+        self._buffered_size = 0  # the total length of ``_chunks``
+        self._needed_size = 0  # the length that ``_chunks`` must reach before parsing can continue
 
     def take(self, data: bytes) -> Iterator[tuple[int, bytes]]:
-        """Yield each complete message as (is_compressed, message). The caller must exhaust the iterator. Raises TooLarge."""
-        if self._parts:
-            self._parts.append(data)
-            self._size += len(data)
-            if self._size < self._wanted:
+        """Consume ``data``, and yield (is_compressed, message) for each complete message. Exhaust the iterator. Raises TooLarge."""
+        if self._chunks:
+            self._chunks.append(data)
+            self._buffered_size += len(data)
+            if self._buffered_size < self._needed_size:
                 return
-            data = b"".join(self._parts)
-            self._parts = []
-        at, end = 0, len(data)
-        self._wanted = PREFIX_BYTES
-        while end - at >= PREFIX_BYTES:
-            is_compressed, size = _PREFIX.unpack_from(data, at)
+            data = b"".join(self._chunks)
+            self._chunks = []
+        offset, end = 0, len(data)
+        self._needed_size = PREFIX_BYTES
+        while end - offset >= PREFIX_BYTES:
+            is_compressed, size = _PREFIX.unpack_from(data, offset)
             if size > self.bytes_max:
                 raise TooLarge(size)
-            stop = at + PREFIX_BYTES + size
-            if stop > end:
-                self._wanted = stop - at
+            message_end = offset + PREFIX_BYTES + size
+            if message_end > end:
+                self._needed_size = message_end - offset
                 break
-            yield is_compressed, data[at + PREFIX_BYTES : stop]
-            at = stop
-        if at < end:
-            self._parts = [data[at:]]
-            self._size = end - at
+            yield is_compressed, data[offset + PREFIX_BYTES : message_end]
+            offset = message_end
+        if offset < end:
+            self._chunks = [data[offset:]]
+            self._buffered_size = end - offset

@@ -1,4 +1,4 @@
-"""HPACK header compression (RFC 7541). The encoder uses no dynamic table, so its blocks are valid on any connection.
+"""HPACK, the header compression of HTTP/2 (RFC 7541). The encoder uses no dynamic table, so its blocks are valid on any connection.
 
 The Huffman code is canonical, so the codes are derived from the table of code lengths below.
 """
@@ -7,6 +7,7 @@ HEADER_BYTES_MAX = 64 << 10
 TABLE_BYTES_MAX = 4096
 ENTRY_BYTES = 32  # overhead per table entry
 
+# The static table (RFC 7541, appendix A). Entries are separated by "|" or a newline, and a name from its value by a space.
 STATIC = """
 :authority|:method GET|:method POST|:path /|:path /index.html|:scheme http|:scheme https|:status 200|:status 204|:status 206|:status 304
 :status 400|:status 404|:status 500|accept-charset|accept-encoding gzip, deflate|accept-language|accept-ranges|accept
@@ -28,7 +29,7 @@ _LENGTHS = """
 23x2 21 23 22x2 24 21 22 23x2 21x2 22 21 23 22 23x2 20 22x3 23 22x2 23 26x2 20 19 22 23 22 25 26x3 27x2 26 24 25 19 21 26 27x2 26 27 24
 21x2 26x2 28 27x3 20 24 20 21 22 21x2 23 22x2 25x2 24x2 26 23 26 27 26x2 27x5 28 27x5 26 30
 """
-END = 256
+EOS = 256  # the end-of-string symbol
 
 
 class HpackError(ValueError):
@@ -44,13 +45,13 @@ def _code_lengths() -> list[int]:
 
 
 def _codes() -> dict[tuple[int, int], int]:
-    """(length, code) -> symbol."""
-    codes, code, last = {}, 0, 0
+    """Build the Huffman decoding table, which maps (length in bits, code) to the symbol."""
+    codes, code, previous_length = {}, 0, 0
     for length, symbol in sorted((length, symbol) for symbol, length in enumerate(_code_lengths())):
-        code <<= length - last
+        code <<= length - previous_length
         codes[length, code] = symbol
         code += 1
-        last = length
+        previous_length = length
     return codes
 
 
@@ -59,7 +60,7 @@ CODE_BITS_MIN = 5
 
 
 def huffman_decode(data: bytes) -> bytes:
-    """Return what Huffman-coded bytes stand for. Raises HpackError."""
+    """Decode a Huffman-coded string. Raises HpackError."""
     out = bytearray()
     code = length = 0
     codes = CODES
@@ -70,7 +71,7 @@ def huffman_decode(data: bytes) -> bytes:
             if length >= CODE_BITS_MIN:
                 symbol = codes.get((length, code))
                 if symbol is not None:
-                    if symbol == END:
+                    if symbol == EOS:
                         raise HpackError("EOS symbol inside a string")
                     out.append(symbol)
                     code = length = 0
@@ -82,52 +83,53 @@ def huffman_decode(data: bytes) -> bytes:
 class Decoder:
     """The decoder for one direction of a connection. Decoded blocks are cached until the dynamic table changes."""
 
-    __slots__ = ("_blocks", "_size_bytes", "_table", "_table_bytes_max")
+    __slots__ = ("_block_cache", "_size_bytes", "_table", "_table_bytes_max")
 
     def __init__(self) -> None:
-        self._table: list[tuple[str, str]] = []  # the newest last
+        self._table: list[tuple[str, str]] = []  # the dynamic table, with the newest entry last
         self._size_bytes = 0
         self._table_bytes_max = TABLE_BYTES_MAX
-        self._blocks: dict[bytes, dict[str, str]] = {}
+        self._block_cache: dict[bytes, dict[str, str]] = {}
 
     def decode(self, block: bytes) -> dict[str, str]:
         """Decode a block. The first of repeated headers wins, and pseudo-headers keep their colon. Raises HpackError."""
-        known = self._blocks.get(block)
-        if known is not None:
-            return known
+        cached = self._block_cache.get(block)
+        if cached is not None:
+            return cached
         try:
             headers, has_changed = self._decode(block)
         except IndexError:
             raise HpackError("a header block is truncated") from None
         if has_changed:
-            self._blocks.clear()
-        elif len(self._blocks) < 64:
-            self._blocks[block] = headers
+            self._block_cache.clear()
+        elif len(self._block_cache) < 64:
+            self._block_cache[block] = headers
         return headers
 
     def _decode(self, block: bytes) -> tuple[dict[str, str], bool]:
+        """Return the headers of a block, and whether it changed the dynamic table."""
         headers: dict[str, str] = {}
-        at, size_bytes, has_changed = 0, 0, False
-        while at < len(block):
-            byte = block[at]
-            if byte & 0x80:
-                index, at = _integer(block, at, 7)
+        offset, size_bytes, has_changed = 0, 0, False
+        while offset < len(block):
+            byte = block[offset]
+            if byte & 0x80:  # a header from a table (RFC 7541, 6.1)
+                index, offset = _decode_integer(block, offset, 7)
                 name, value = self._entry(index)
-            elif byte & 0xE0 == 0x20:
-                self._table_bytes_max, at = _integer(block, at, 5)
+            elif byte & 0xE0 == 0x20:  # a new size of the dynamic table (6.3)
+                self._table_bytes_max, offset = _decode_integer(block, offset, 5)
                 if self._table_bytes_max > TABLE_BYTES_MAX:
                     raise HpackError("the table size exceeds the limit")
                 self._shrink(self._table_bytes_max)
                 has_changed = True
                 continue
-            else:
-                is_indexed = byte & 0x40
-                index, at = _integer(block, at, 6 if is_indexed else 4)
+            else:  # a literal header (6.2)
+                is_indexed = byte & 0x40  # it is added to the dynamic table
+                index, offset = _decode_integer(block, offset, 6 if is_indexed else 4)
                 if index:
                     name = self._entry(index)[0]
                 else:
-                    name, at = _string(block, at)
-                value, at = _string(block, at)
+                    name, offset = _decode_string(block, offset)
+                value, offset = _decode_string(block, offset)
                 if is_indexed:
                     self._add(name, value)
                     has_changed = True
@@ -140,10 +142,10 @@ class Decoder:
     def _entry(self, index: int) -> tuple[str, str]:
         if 0 < index <= len(STATIC_TABLE):
             return STATIC_TABLE[index - 1]
-        place = index - len(STATIC_TABLE)
-        if not 0 < place <= len(self._table):
+        dynamic_index = index - len(STATIC_TABLE)
+        if not 0 < dynamic_index <= len(self._table):
             raise HpackError(f"no header has index {index}")
-        return self._table[-place]
+        return self._table[-dynamic_index]
 
     def _add(self, name: str, value: str) -> None:
         size_bytes = len(name) + len(value) + ENTRY_BYTES
@@ -158,38 +160,41 @@ class Decoder:
             self._size_bytes -= len(name) + len(value) + ENTRY_BYTES
 
 
-def _integer(data: bytes, at: int, bits: int) -> tuple[int, int]:
-    limit = (1 << bits) - 1
-    number = data[at] & limit
-    at += 1
+def _decode_integer(data: bytes, offset: int, prefix_bits: int) -> tuple[int, int]:
+    """Return the integer that starts in the low ``prefix_bits`` of ``data[offset]``, and the offset after it."""
+    limit = (1 << prefix_bits) - 1
+    number = data[offset] & limit
+    offset += 1
     if number < limit:
-        return number, at
+        return number, offset
     shift = 0
     while True:
-        byte = data[at]
-        at += 1
+        byte = data[offset]
+        offset += 1
         number += (byte & 0x7F) << shift
         if byte < 0x80:
-            return number, at
+            return number, offset
         shift += 7
         if shift > 28:
             raise HpackError("an integer is too large")
 
 
-def _string(data: bytes, at: int) -> tuple[str, int]:
-    is_coded = data[at] & 0x80
-    size, at = _integer(data, at, 7)
-    text = data[at : at + size]
+def _decode_string(data: bytes, offset: int) -> tuple[str, int]:
+    """Return the string literal at ``offset``, and the offset after it."""
+    is_huffman = data[offset] & 0x80
+    size, offset = _decode_integer(data, offset, 7)
+    text = data[offset : offset + size]
     if len(text) < size:
         raise HpackError("a string is truncated")
-    return (huffman_decode(text) if is_coded else text).decode("latin-1"), at + size
+    return (huffman_decode(text) if is_huffman else text).decode("latin-1"), offset + size
 
 
-def _encode_integer(number: int, bits: int, first: int) -> bytes:
-    limit = (1 << bits) - 1
+def _encode_integer(number: int, prefix_bits: int, flags: int) -> bytes:
+    """Encode an integer that starts in the low ``prefix_bits`` of the first byte. ``flags`` are the other bits of that byte."""
+    limit = (1 << prefix_bits) - 1
     if number < limit:
-        return bytes((first | number,))
-    out = bytearray((first | limit,))
+        return bytes((flags | number,))
+    out = bytearray((flags | limit,))
     number -= limit
     while number > 0x7F:
         out.append(number & 0x7F | 0x80)

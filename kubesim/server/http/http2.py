@@ -1,4 +1,6 @@
-"""A sans-I/O HTTP/2 server connection (RFC 9113): parses input, calls stream handlers, and passes output to ``write``.
+"""The server side of an HTTP/2 connection (RFC 9113), on which kubesim's etcd serves gRPC. It does no I/O itself.
+
+``Connection.receive`` parses input and calls the handler of each stream. Output goes to a ``write`` callback.
 
 Flow control works in both directions: receive windows are replenished as data is consumed, and output beyond the client's window is queued
 per stream. There are no priorities and no server push. Connection errors send GOAWAY, stream errors RST_STREAM.
@@ -13,17 +15,19 @@ from kubesim.server.http.hpack import HEADER_BYTES_MAX, Decoder, HpackError
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
+# Frame types and flags.
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)
 END_STREAM = ACK = 0x1
 END_HEADERS = 0x4
 PADDED = 0x8
 HAS_PRIORITY = 0x20
 
+# Error codes.
 NO_ERROR, PROTOCOL_ERROR, INTERNAL_ERROR, FLOW_CONTROL_ERROR = 0, 1, 2, 3
 STREAM_CLOSED, FRAME_SIZE_ERROR, REFUSED_STREAM, CANCEL = 5, 6, 7, 8
 COMPRESSION_ERROR, ENHANCE_YOUR_CALM = 9, 11
 
-INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = 4, 3, 5, 6
+INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = 4, 3, 5, 6  # the ids of settings
 WINDOW_DEFAULT = 65535
 WINDOW_MAX = (1 << 31) - 1
 STREAM_WINDOW = 4 << 20  # receive window per stream
@@ -32,13 +36,13 @@ FRAME_BYTES_MAX = 16384
 STREAMS_MAX = 100_000
 QUEUE_BYTES_MAX = 1 << 20  # queued bytes at which a stream reports ``is_full``
 
-_HEAD = Struct(">HBBBI")  # length in two parts, type, flags, stream
+_FRAME_HEADER = Struct(">HBBBI")  # 9 bytes: the length (high 16 bits, low 8 bits), type, flags and stream id
 _U32 = Struct(">I")
 _SETTING = Struct(">HI")
 
 
 class ConnectionError_(Exception):
-    """The client broke the protocol; ``code`` goes into the GOAWAY."""
+    """The peer violated the protocol. ``code`` is the error code for the GOAWAY frame."""
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(reason)
@@ -62,13 +66,13 @@ class StreamHandler(Protocol):
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes | memoryview = b"") -> bytes:
-    """Return a frame."""
+    """Encode a frame of type ``kind`` for the stream with id ``stream``."""
     size = len(payload)
-    return _HEAD.pack(size >> 8, size & 0xFF, kind, flags, stream) + payload
+    return _FRAME_HEADER.pack(size >> 8, size & 0xFF, kind, flags, stream) + payload
 
 
-class _Gone:
-    """The handler of a stream that is closed."""
+class _ClosedHandler:
+    """The handler of a closed stream, which ignores everything."""
 
     def data(self, data: bytes) -> None:
         pass
@@ -79,11 +83,11 @@ class _Gone:
     reset = writable = end_of_request
 
 
-GONE = _Gone()
+CLOSED_HANDLER = _ClosedHandler()
 
 
 class Stream:
-    """One stream as its handler sees it: ``headers``, ``send`` and ``reset``."""
+    """One request and its response. A handler reads the request's ``headers``, and responds with ``send_headers``, ``send`` and ``end``."""
 
     __slots__ = (
         "_connection",
@@ -95,22 +99,22 @@ class Stream:
         "is_remote_closed",
         "number",
         "queued_bytes",
-        "taken_bytes",
+        "unacknowledged_bytes",
         "window",
     )
 
     def __init__(self, connection: "Connection", number: int, headers: dict[str, str], window: int) -> None:
         self._connection = connection
-        self._queue: deque[tuple[bytes | memoryview, bool]] = deque()  # data, or a header block (True), not sent yet
-        self._was_full = False
-        self.number = number
+        self._queue: deque[tuple[bytes | memoryview, bool]] = deque()  # unsent output, as (bytes, is_trailers)
+        self._was_full = False  # the handler has seen ``is_full``, and waits for ``writable``
+        self.number = number  # the stream id
         self.headers = headers
         self.handler: StreamHandler
-        self.window = window
+        self.window = window  # the send window: how many more bytes the peer accepts
         self.queued_bytes = 0
-        self.taken_bytes = 0  # received bytes not yet acknowledged with WINDOW_UPDATE
+        self.unacknowledged_bytes = 0  # received bytes not yet acknowledged with WINDOW_UPDATE
         self.is_closed = False
-        self.is_remote_closed = False
+        self.is_remote_closed = False  # the peer has sent END_STREAM
 
     @property
     def is_full(self) -> bool:
@@ -158,7 +162,9 @@ class Stream:
 
     def answer(self, headers: bytes, data: bytes, trailers: bytes) -> None:
         """Send a complete response, in one write if the flow control windows allow it."""
-        connection, number, size = self._connection, self.number, len(data)
+        connection = self._connection
+        number = self.number
+        size = len(data)
         if self.is_closed:
             return
         if self._queue or size > FRAME_BYTES_MAX or size > self.window or size > connection.window or not self.is_remote_closed:
@@ -167,9 +173,10 @@ class Stream:
             self.end(trailers)
             return
         connection.window -= size
+        # Three frames: HEADERS, DATA and the trailers. The last two frame headers are built inline.
         stream = _U32.pack(number)
         connection.write(
-            _HEAD.pack(0, len(headers), HEADERS, END_HEADERS, number)
+            _FRAME_HEADER.pack(0, len(headers), HEADERS, END_HEADERS, number)
             + headers
             + bytes((0, size >> 8, size & 0xFF, DATA, 0))
             + stream
@@ -189,13 +196,13 @@ class Stream:
     def close(self) -> None:
         """Remove the stream and drop its handler, which breaks the reference cycle. Nothing more is sent."""
         self.is_closed = True
-        self.handler = GONE
+        self.handler = CLOSED_HANDLER
         self._queue.clear()
         self._connection.streams.pop(self.number, None)
         self._connection.waiting.pop(self, None)
 
-    def break_off(self) -> None:
-        """Close the stream, and tell its handler that the client has gone."""
+    def abort(self) -> None:
+        """Close the stream, and notify its handler that the peer has reset it or disconnected."""
         handler = self.handler
         self.close()
         handler.reset()
@@ -204,8 +211,8 @@ class Stream:
         """Send as much queued data as the flow control windows allow."""
         connection, queue = self._connection, self._queue
         while queue:
-            data, is_block = queue[0]
-            if is_block:
+            data, is_trailers = queue[0]
+            if is_trailers:
                 queue.clear()
                 self._finish(bytes(data))
                 return
@@ -222,9 +229,9 @@ class Stream:
             else:
                 queue[0] = (data[size:], False)
         connection.waiting.pop(self, None)
-        self.tell_writable()
+        self.notify_writable()
 
-    def tell_writable(self) -> None:
+    def notify_writable(self) -> None:
         """Notify a paused handler that it can resume."""
         if self._was_full and not self.is_closed and not self.is_full:
             self._was_full = False
@@ -232,7 +239,13 @@ class Stream:
 
 
 class Connection:
-    """One connection. ``open_stream(stream)`` returns the handler of a new stream, or None to refuse it; ``write(bytes)`` sends."""
+    """One HTTP/2 connection.
+
+    Args:
+        open_stream: Returns the handler of a new stream, or None to refuse the stream.
+        write: Sends bytes to the peer.
+        is_full: Returns whether the transport's send buffer is full. By default it never is.
+    """
 
     def __init__(
         self,
@@ -244,16 +257,16 @@ class Connection:
         self.write = write
         self.is_full = is_full
         self.streams: dict[int, Stream] = {}
-        self.waiting: dict[Stream, None] = {}  # streams that wait for a window
+        self.waiting: dict[Stream, None] = {}  # an ordered set of the streams that are blocked by flow control
         self.window = WINDOW_DEFAULT  # the connection's send window
         self.is_over = False
-        self.peer_streams_max: int | None = None  # None until the peer's settings have come
+        self.peer_streams_max: int | None = None  # the peer's MAX_CONCURRENT_STREAMS; None until its SETTINGS arrive
         self._buffer = b""
         self._decoder = Decoder()
         self._stream_window = WINDOW_DEFAULT  # initial send window of a stream
-        self._taken_bytes = 0
-        self._last_number = 0
-        self._block: tuple[int, int, bytes] | None = None  # stream, flags and fragment of a header block awaiting CONTINUATION
+        self._unacknowledged_bytes = 0  # DATA bytes received since the connection's last WINDOW_UPDATE
+        self._last_number = 0  # the highest stream id that has been opened
+        self._partial_block: tuple[int, int, bytes] | None = None  # (stream id, flags, bytes) of a header block awaiting CONTINUATION
 
     def begin(self) -> None:
         """Send the server's SETTINGS. Call once, after receiving the client preface."""
@@ -262,29 +275,29 @@ class Connection:
         self.write(frame(SETTINGS, 0, 0, payload) + frame(WINDOW_UPDATE, 0, 0, _U32.pack(CONNECTION_WINDOW - WINDOW_DEFAULT)))
 
     def receive(self, data: bytes) -> None:
-        """Take bytes from the client."""
+        """Parse bytes from the peer, and handle each complete frame."""
         if self.is_over:
             return
         buffer = self._buffer + data if self._buffer else data
-        at, size = 0, len(buffer)
+        offset, size = 0, len(buffer)
         try:
-            while size - at >= 9:
-                high, low, kind, flags, number = _HEAD.unpack_from(buffer, at)
+            while size - offset >= 9:
+                high, low, kind, flags, number = _FRAME_HEADER.unpack_from(buffer, offset)
                 length = high << 8 | low
                 if length > FRAME_BYTES_MAX:
                     raise ConnectionError_(FRAME_SIZE_ERROR, f"a frame of {length} bytes")
-                if size - at - 9 < length:
+                if size - offset - 9 < length:
                     break
-                at += 9
-                self._take(kind, flags, number & WINDOW_MAX, buffer[at : at + length])
-                at += length
+                offset += 9
+                self._on_frame(kind, flags, number & WINDOW_MAX, buffer[offset : offset + length])  # the mask clears the id's reserved bit
+                offset += length
         except ConnectionError_ as error:
             self.go_away(error.code, str(error))
             return
-        self._buffer = buffer[at:]
+        self._buffer = buffer[offset:]
 
     def go_away(self, code: int = NO_ERROR, reason: str = "") -> None:
-        """Tell the client that the connection ends, and drop all streams."""
+        """Send GOAWAY and close all streams."""
         if not self.is_over:
             self.write(frame(GOAWAY, 0, 0, _U32.pack(self._last_number) + _U32.pack(code) + reason.encode()[:200]))
             self.lost()
@@ -293,60 +306,60 @@ class Connection:
         """Handle the loss of the connection."""
         self.is_over = True
         for stream in list(self.streams.values()):
-            stream.break_off()
+            stream.abort()
 
     def writable(self) -> None:
         """Resume sending once ``is_full`` is false again."""
         for stream in list(self.streams.values()):
-            stream.tell_writable()
+            stream.notify_writable()
 
     # -- frames
 
-    def _take(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        if self._block is not None and (kind != CONTINUATION or number != self._block[0]):
+    def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        if self._partial_block is not None and (kind != CONTINUATION or number != self._partial_block[0]):
             raise ConnectionError_(PROTOCOL_ERROR, "expected a CONTINUATION frame")
         if kind == DATA:
-            self._take_data(flags, number, payload)
+            self._on_data(flags, number, payload)
         elif kind == HEADERS:
-            self._take_headers(flags, number, payload)
+            self._on_headers(flags, number, payload)
         elif kind == WINDOW_UPDATE:
-            self._take_window_update(number, payload)
+            self._on_window_update(number, payload)
         elif kind == RST_STREAM:
             stream = self.streams.get(number)
             if stream is not None:
-                stream.break_off()
+                stream.abort()
         elif kind == SETTINGS:
-            self._take_settings(flags, payload)
+            self._on_settings(flags, payload)
         elif kind == PING:
             if not flags & ACK:
                 self.write(frame(PING, ACK, 0, payload))
         elif kind == CONTINUATION:
-            if self._block is None:
+            if self._partial_block is None:
                 raise ConnectionError_(PROTOCOL_ERROR, "a continuation of nothing")
-            first, old_flags, block = self._block
+            block_stream, first_flags, block = self._partial_block
             if len(block) + len(payload) > HEADER_BYTES_MAX:
                 raise ConnectionError_(ENHANCE_YOUR_CALM, "the headers are too large")
-            self._block = (first, old_flags, block + payload)
+            self._partial_block = (block_stream, first_flags, block + payload)
             if flags & END_HEADERS:
                 self._end_headers()
         elif kind == PUSH_PROMISE:
             raise ConnectionError_(PROTOCOL_ERROR, "a client pushes nothing")
 
-    def _take_data(self, flags: int, number: int, payload: bytes) -> None:
+    def _on_data(self, flags: int, number: int, payload: bytes) -> None:
         size = len(payload)
-        self._taken_bytes += size
-        if self._taken_bytes > CONNECTION_WINDOW // 2:
-            self.write(frame(WINDOW_UPDATE, 0, 0, _U32.pack(self._taken_bytes)))
-            self._taken_bytes = 0
+        self._unacknowledged_bytes += size
+        if self._unacknowledged_bytes > CONNECTION_WINDOW // 2:
+            self.write(frame(WINDOW_UPDATE, 0, 0, _U32.pack(self._unacknowledged_bytes)))
+            self._unacknowledged_bytes = 0
         stream = self.streams.get(number)
         if stream is None:
             if number > self._last_number or number == 0:
                 raise ConnectionError_(PROTOCOL_ERROR, f"data on stream {number}, which is not open")
             return  # it was closed on our side
-        stream.taken_bytes += size
-        if stream.taken_bytes > STREAM_WINDOW // 2 and not flags & END_STREAM:
-            self.write(frame(WINDOW_UPDATE, 0, number, _U32.pack(stream.taken_bytes)))
-            stream.taken_bytes = 0
+        stream.unacknowledged_bytes += size
+        if stream.unacknowledged_bytes > STREAM_WINDOW // 2 and not flags & END_STREAM:
+            self.write(frame(WINDOW_UPDATE, 0, number, _U32.pack(stream.unacknowledged_bytes)))
+            stream.unacknowledged_bytes = 0
         if flags & PADDED:
             payload = _without_padding(payload)
         if flags & END_STREAM:
@@ -356,20 +369,20 @@ class Connection:
         if flags & END_STREAM:
             stream.handler.end_of_request()
 
-    def _take_headers(self, flags: int, number: int, payload: bytes) -> None:
+    def _on_headers(self, flags: int, number: int, payload: bytes) -> None:
         if flags & PADDED:
             payload = _without_padding(payload)
         if flags & HAS_PRIORITY:
-            payload = payload[5:]
-        self._block = (number, flags, payload)
+            payload = payload[5:]  # skip the stream dependency and the weight
+        self._partial_block = (number, flags, payload)
         if flags & END_HEADERS:
             self._end_headers()
 
-    def _decoded(self) -> tuple[int, int, dict[str, str]]:
-        """The stream, flags and headers of the block that has just ended."""
-        assert self._block is not None
-        number, flags, block = self._block
-        self._block = None
+    def _decode_header_block(self) -> tuple[int, int, dict[str, str]]:
+        """Decode the header block that has just been completed. Return its stream id, flags and headers."""
+        assert self._partial_block is not None
+        number, flags, block = self._partial_block
+        self._partial_block = None
         try:
             headers = self._decoder.decode(block)
         except HpackError as error:
@@ -377,7 +390,7 @@ class Connection:
         return number, flags, headers
 
     def _end_headers(self) -> None:
-        number, flags, headers = self._decoded()
+        number, flags, headers = self._decode_header_block()
         stream = self.streams.get(number)
         if stream is not None:  # trailers
             if flags & END_STREAM and not stream.is_remote_closed:
@@ -405,7 +418,7 @@ class Connection:
             stream.is_remote_closed = True
             handler.end_of_request()
 
-    def _take_settings(self, flags: int, payload: bytes) -> None:
+    def _on_settings(self, flags: int, payload: bytes) -> None:
         if flags & ACK:
             return
         if len(payload) % 6:
@@ -425,7 +438,7 @@ class Connection:
                     stream.flush()
         self.write(frame(SETTINGS, ACK, 0))
 
-    def _take_window_update(self, number: int, payload: bytes) -> None:
+    def _on_window_update(self, number: int, payload: bytes) -> None:
         if len(payload) != 4:
             raise ConnectionError_(FRAME_SIZE_ERROR, "a window update of a bad size")
         increment = _U32.unpack(payload)[0] & WINDOW_MAX

@@ -1,4 +1,8 @@
-"""The client's side of an HTTP/2 connection: the same frames as ``http2.py``, with streams that we open."""
+"""The client side of an HTTP/2 connection, for gRPC calls to etcd. It does no I/O itself.
+
+It reuses the framing and flow control of the server side (``http2.py``). A stream is "started" once its request headers are sent; until
+then it waits for the number of open streams to fall below the server's limit.
+"""
 
 from collections.abc import Callable
 
@@ -20,7 +24,7 @@ from kubesim.server.http.http2 import (
     frame,
 )
 
-NUMBER_MAX = (1 << 31) - 3  # the last stream ID that a connection uses
+STREAM_ID_MAX = (1 << 31) - 3  # the last stream ID that a connection uses
 
 
 class ClientStream(Stream):
@@ -52,7 +56,7 @@ class ClientStream(Stream):
             self.close()
 
     def close(self) -> None:
-        """Forget the stream, and give its slot to the next one."""
+        """Remove the stream, and start a waiting one in its place."""
         super().close()
         self._connection.unstarted.pop(self.number, None)
         self._connection.start_streams()
@@ -60,12 +64,12 @@ class ClientStream(Stream):
     def refuse(self) -> None:
         """End a stream that the server has not processed."""
         self.was_refused = True
-        self.break_off()
+        self.abort()
 
     def finish(self) -> None:
         """End the request body."""
         if not self.is_closed:
-            self._queue.append((b"", True))
+            self._queue.append((b"", True))  # ``flush`` calls ``_finish`` when it reaches this entry
             self.flush()
 
     def _finish(self, block: bytes) -> None:
@@ -73,13 +77,16 @@ class ClientStream(Stream):
 
 
 class ClientConnection(Connection):
-    """One connection to a server; ``write(bytes)`` sends. ``begin`` it once, ``open`` streams, ``receive`` what comes."""
+    """One connection to a server. ``write`` sends bytes to it.
+
+    Call ``begin`` once, then ``open`` for each request. Pass all bytes from the server to ``receive``.
+    """
 
     def __init__(self, write: Callable[[bytes], object]) -> None:
-        super().__init__(_refuse, write)
+        super().__init__(_refuse_server_stream, write)
         self._next_number = 1
-        self._is_draining = False
-        self.unstarted: dict[int, ClientStream] = {}  # wait for a slot under the server's MAX_CONCURRENT_STREAMS
+        self._is_draining = False  # the server has sent GOAWAY
+        self.unstarted: dict[int, ClientStream] = {}  # streams that wait because of the server's MAX_CONCURRENT_STREAMS
 
     def begin(self) -> None:
         """Send the preface and our settings."""
@@ -89,7 +96,7 @@ class ClientConnection(Connection):
     @property
     def is_spent(self) -> bool:
         """Whether no more streams can be opened."""
-        return self.is_over or self._is_draining or self._next_number > NUMBER_MAX
+        return self.is_over or self._is_draining or self._next_number > STREAM_ID_MAX
 
     def open(self, block: bytes, handler: StreamHandler) -> ClientStream:
         """Open a stream with a block of request headers."""
@@ -106,11 +113,12 @@ class ClientConnection(Connection):
             number = self._last_number = next(iter(self.unstarted))
             stream = self.streams[number] = self.unstarted.pop(number)
             self.write(frame(HEADERS, END_HEADERS, number, stream.unsent_headers or b""))
-            stream.unsent_headers, stream.window = None, self._stream_window
+            stream.unsent_headers = None
+            stream.window = self._stream_window
             stream.flush()
 
     def lost(self) -> None:
-        """End all streams."""
+        """Handle the loss of the connection. Streams that had not started are marked as refused."""
         super().lost()
         self._refuse_after(self._last_number)
 
@@ -123,12 +131,12 @@ class ClientConnection(Connection):
         """Send a PING. Any bytes received afterwards show that the server is alive."""
         self.write(frame(PING, 0, 0, bytes(8)))
 
-    def _take(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        if kind == GOAWAY:  # streams up to the last ID go on; the server has not seen later ones (RFC 9113, 6.8)
+    def _on_frame(self, kind: int, flags: int, number: int, payload: bytes) -> None:
+        if kind == GOAWAY:  # the payload has the last stream id that the server processes, and an error code (RFC 9113, 6.8)
             self._is_draining = True
             if len(payload) >= 8:
                 self._refuse_after(min(int.from_bytes(payload[:4]) & WINDOW_MAX, self._last_number))
-            if payload[4:8] != bytes(4):
+            if payload[4:8] != bytes(4):  # any code but NO_ERROR
                 self.lost()
         elif (
             kind == RST_STREAM
@@ -137,12 +145,12 @@ class ClientConnection(Connection):
         ):
             stream.refuse()
         else:
-            super()._take(kind, flags, number, payload)
+            super()._on_frame(kind, flags, number, payload)
             if kind == SETTINGS:
                 self.start_streams()
 
     def _end_headers(self) -> None:
-        number, flags, headers = self._decoded()
+        number, flags, headers = self._decode_header_block()
         stream = self.streams.get(number)
         if stream is None:
             return  # we have closed it
@@ -152,5 +160,5 @@ class ClientConnection(Connection):
             stream.handler.end_of_request()
 
 
-def _refuse(stream: Stream) -> None:
-    """A server opens no streams."""
+def _refuse_server_stream(stream: Stream) -> None:
+    """Return no handler, because a server may not open streams."""

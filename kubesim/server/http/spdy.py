@@ -1,7 +1,7 @@
-"""The server side of the SPDY/3.1 subset that ``kubectl exec`` uses.
+"""The server side of the subset of SPDY/3.1 that ``kubectl exec`` uses. It parses bytes into events and encodes frames, but does no I/O.
 
-Bytes in, events out; no I/O. There is no flow control, since client-go's implementation has none either. Standard:
-draft-mbelshe-httpbis-spdy-00 (frames in 2.2 and 2.6, the dictionary of header blocks in 2.6.10.1).
+There is no flow control, since client-go's implementation has none either. Standard: draft-mbelshe-httpbis-spdy-00 (frames in 2.2 and 2.6,
+the dictionary of header blocks in 2.6.10.1).
 """
 
 import struct
@@ -12,18 +12,19 @@ from typing import NamedTuple
 VERSION = 3
 SYN_STREAM, SYN_REPLY, RST_STREAM, PING, GOAWAY, HEADERS = 1, 2, 3, 6, 7, 8
 FIN = 1
-CONTROL = 0x80
+CONTROL_BIT = 0x80
 HEAD_BYTES = 8
 FRAME_BYTES_MAX = 1 << 20
-BLOCK_BYTES_MAX = 1 << 16
-_WORDS = (
+HEADER_BLOCK_BYTES_MAX = 1 << 16
+# The two parts of the standard's zlib dictionary for header blocks. In a word, "_" stands for a space.
+_DICTIONARY_WORDS = (
     "options head post put delete trace accept accept-charset accept-encoding accept-language accept-ranges age allow authorization "
     "cache-control connection content-base content-encoding content-language content-length content-location content-md5 content-range "
     "content-type date etag expect expires from host if-match if-modified-since if-none-match if-range if-unmodified-since last-modified "
     "location max-forwards pragma proxy-authenticate proxy-authorization range referer retry-after server te trailer transfer-encoding "
     "upgrade user-agent vary via warning www-authenticate method get status 200_OK version HTTP/1.1 url public set-cookie keep-alive origin"
 )
-_TEXT = (
+_DICTIONARY_TAIL = (
     "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505203 Non-Authoritative Information"
     "204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 Forbidden404 Not Found500 Internal Server Error"
     "501 Not Implemented503 Service UnavailableJan Feb Mar Apr May Jun Jul Aug Sept Oct Nov Dec 00:00:00 Mon, Tue, Wed, Thu, Fri, "
@@ -32,11 +33,11 @@ _TEXT = (
 )
 
 
-def _sized(text: bytes) -> bytes:
+def _length_prefixed(text: bytes) -> bytes:
     return struct.pack(">I", len(text)) + text
 
 
-DICTIONARY = b"".join(_sized(word.replace("_", " ").encode()) for word in _WORDS.split()) + _TEXT.encode()
+DICTIONARY = b"".join(_length_prefixed(word.replace("_", " ").encode()) for word in _DICTIONARY_WORDS.split()) + _DICTIONARY_TAIL.encode()
 
 
 class Opened(NamedTuple):
@@ -55,13 +56,13 @@ class Received(NamedTuple):
 
 
 class Pinged(NamedTuple):
-    """A PING, whose bytes must be sent back."""
+    """The client has sent a PING. ``answer`` is the frame to send back."""
 
     answer: bytes
 
 
 class BadFrame(ValueError):
-    """The client does not speak SPDY/3.1."""
+    """The client's input is not valid SPDY/3.1."""
 
 
 class Frames:
@@ -76,53 +77,58 @@ class Frames:
         """Consume input and produce an event for each complete frame. Raises BadFrame."""
         self._buffer += data
         while len(self._buffer) >= HEAD_BYTES:
-            head, size = self._buffer[:4], int.from_bytes(self._buffer[5:HEAD_BYTES])
+            head = self._buffer[:4]  # the stream id of a data frame, or the version and type of a control frame
+            size = int.from_bytes(self._buffer[5:HEAD_BYTES])
             if size > FRAME_BYTES_MAX:
                 raise BadFrame(f"a frame of {size} bytes; expected at most {FRAME_BYTES_MAX}")
             end = HEAD_BYTES + size
             if len(self._buffer) < end:
                 return
-            flags, body, self._buffer = self._buffer[4], self._buffer[HEAD_BYTES:end], self._buffer[end:]
-            if not head[0] & CONTROL:
+            flags = self._buffer[4]
+            body = self._buffer[HEAD_BYTES:end]
+            self._buffer = self._buffer[end:]
+            if not head[0] & CONTROL_BIT:
                 yield Received(int.from_bytes(head), body, bool(flags & FIN))
                 continue
-            yield from self._control(int.from_bytes(head[2:]), flags, body)
+            yield from self._parse_control_frame(int.from_bytes(head[2:]), flags, body)
 
-    def _control(self, kind: int, flags: int, body: bytes) -> Iterator[Opened | Received | Pinged]:
+    def _parse_control_frame(self, kind: int, flags: int, body: bytes) -> Iterator[Opened | Received | Pinged]:
         if kind == SYN_STREAM and len(body) >= 10:
             stream = int.from_bytes(body[:4])
-            yield Opened(stream, self._headers(body[10:]))
+            yield Opened(stream, self._parse_headers(body[10:]))
             if flags & FIN:
                 yield Received(stream, b"", True)
         elif kind == HEADERS:
-            self._headers(body[4:])  # all header blocks share one zlib stream
+            self._parse_headers(body[4:])  # unused, but it must be decompressed: all header blocks share one zlib stream
         elif kind == RST_STREAM:
             yield Received(int.from_bytes(body[:4]), b"", True)
         elif kind == PING:
             yield Pinged(_control_frame(PING, body))
 
-    def _headers(self, block: bytes) -> dict[str, str]:
+    def _parse_headers(self, block: bytes) -> dict[str, str]:
         try:
-            text = self._inflate.decompress(block, BLOCK_BYTES_MAX)
-            count, at, words = int.from_bytes(text[:4]), 4, []
-            for _ in range(min(2 * count, BLOCK_BYTES_MAX)):
-                (size,) = struct.unpack_from(">I", text, at)
-                words.append(text[at + 4 : at + 4 + size].decode("latin-1"))
-                at += 4 + size
+            text = self._inflate.decompress(block, HEADER_BLOCK_BYTES_MAX)
+            count = int.from_bytes(text[:4])  # the number of headers
+            offset = 4
+            words = []  # names and values, alternating
+            for _ in range(min(2 * count, HEADER_BLOCK_BYTES_MAX)):
+                (size,) = struct.unpack_from(">I", text, offset)
+                words.append(text[offset + 4 : offset + 4 + size].decode("latin-1"))
+                offset += 4 + size
         except (zlib.error, struct.error) as error:
             raise BadFrame(f"a block of headers: {error}") from None
         return dict(zip(words[::2], words[1::2]))
 
     def reply(self, stream: int) -> bytes:
-        """Accept a stream."""
+        """Return the SYN_REPLY frame that accepts a stream."""
         block = self._deflate.compress(bytes(4)) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
         return _control_frame(SYN_REPLY, struct.pack(">I", stream) + block)
 
 
 def data_frame(stream: int, data: bytes, is_last: bool = False) -> bytes:
-    """Data for a stream."""
+    """Encode a data frame. ``is_last`` closes this side of the stream."""
     return struct.pack(">II", stream, (FIN if is_last else 0) << 24 | len(data)) + data
 
 
 def _control_frame(kind: int, body: bytes) -> bytes:
-    return struct.pack(">HHI", CONTROL << 8 | VERSION, kind, len(body)) + body
+    return struct.pack(">HHI", CONTROL_BIT << 8 | VERSION, kind, len(body)) + body

@@ -1,1 +1,1 @@
-"""Authentication, authorization, tokens and certificates."""
+"""Authentication, authorization, tokens and certificates for the HTTPS API server."""

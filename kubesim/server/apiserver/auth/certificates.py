@@ -1,6 +1,7 @@
-"""TLS: a self-signed CA, a serving certificate for the loopback names, and the administrator's client certificate.
+"""The API server's TLS certificates: a self-signed CA, a serving certificate, and client certificates such as the administrator's.
 
-They are generated in a directory on the first start and reused afterwards. Validity uses the wall clock, because real clients verify them.
+They are generated in a directory on the first start and reused afterwards. Their validity period is in wall-clock time, because real
+clients verify them. With ``is_timeless``, a certificate is valid at any date, for clients that run on the simulation's clock.
 """
 
 import datetime
@@ -16,11 +17,11 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from kubesim.filesystem import FileSystem
 
-AUTHORITY = "kubesim-ca"
+CA_COMMON_NAME = "kubesim-ca"
 VALID_DAYS = 3650
-# The validity for clients on the virtual clock, whose date may be any.
-ALWAYS = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
-NAMES = ("localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
+# (not before, not after)
+TIMELESS_VALIDITY = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
+SERVER_DNS_NAMES = ("localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
 FRONT_PROXY = "front-proxy-client"  # the apiserver's client identity towards aggregated APIs
 Key = ec.EllipticCurvePrivateKey
 
@@ -33,18 +34,18 @@ class Pair:
     key: bytes
 
 
-def _name(common_name: str, organizations: Sequence[str] = ()) -> x509.Name:
+def _x509_name(common_name: str, organizations: Sequence[str] = ()) -> x509.Name:
     parts = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in organizations]
     return x509.Name([*parts, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
-def _pem(key: Key) -> bytes:
+def _key_pem(key: Key) -> bytes:
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
 
 def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool = False) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)
-    start, end = ALWAYS if is_timeless else (now - datetime.timedelta(hours=1), now + datetime.timedelta(days=VALID_DAYS))
+    start, end = TIMELESS_VALIDITY if is_timeless else (now - datetime.timedelta(hours=1), now + datetime.timedelta(days=VALID_DAYS))
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -56,10 +57,11 @@ def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool 
     )
 
 
-def make_authority(common_name: str = AUTHORITY, is_timeless: bool = False) -> Pair:
+def make_authority(common_name: str = CA_COMMON_NAME, is_timeless: bool = False) -> Pair:
     """Generate a self-signed CA."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = _name(common_name)
+    name = _x509_name(common_name)
+    # digital signature, key encipherment, certificate signing and CRL signing
     usage = x509.KeyUsage(True, False, True, False, False, True, True, False, False)
     certificate = (
         _builder(name, name, key, is_timeless)
@@ -68,76 +70,86 @@ def make_authority(common_name: str = AUTHORITY, is_timeless: bool = False) -> P
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Pair(certificate.public_bytes(serialization.Encoding.PEM), _pem(key))
+    return Pair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
 
 
-def _signed(authority: Pair, builder: x509.CertificateBuilder, key: Key) -> Pair:
+def _sign(authority: Pair, builder: x509.CertificateBuilder, key: Key) -> Pair:
     signer = serialization.load_pem_private_key(authority.key, None)
     assert isinstance(signer, ec.EllipticCurvePrivateKey)
     signer_certificate = x509.load_pem_x509_certificate(authority.certificate)
     identifier = signer_certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier), critical=False)
     certificate = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True).sign(signer, hashes.SHA256())
-    return Pair(certificate.public_bytes(serialization.Encoding.PEM), _pem(key))
+    return Pair(certificate.public_bytes(serialization.Encoding.PEM), _key_pem(key))
 
 
 def make_server(authority: Pair, addresses: Sequence[str], is_timeless: bool = False) -> Pair:
-    """A server certificate for the loopback names and some addresses or names."""
+    """Issue a serving certificate for loopback, the ``kubernetes`` Service and ``addresses``, which are IPs or DNS names."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.load_pem_x509_certificate(authority.certificate).subject
-    names: list[x509.GeneralName] = [x509.DNSName(name) for name in NAMES]
+    names: list[x509.GeneralName] = [x509.DNSName(name) for name in SERVER_DNS_NAMES]
     for address in dict.fromkeys(("127.0.0.1", "::1", *addresses)):
         try:
             names.append(x509.IPAddress(ipaddress.ip_address(address)))
         except ValueError:
             names.append(x509.DNSName(address))
-    builder = _builder(_name("kube-apiserver"), issuer, key, is_timeless)
+    builder = _builder(_x509_name("kube-apiserver"), issuer, key, is_timeless)
     builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
-    return _signed(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False), key)
+    return _sign(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False), key)
 
 
 def make_client(authority: Pair, common_name: str, organizations: Sequence[str]) -> Pair:
-    """A client certificate: the common name is the user, the organizations are the groups."""
+    """Issue a client certificate. Kubernetes takes the common name as the user, and the organizations as the groups."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.load_pem_x509_certificate(authority.certificate).subject
-    builder = _builder(_name(common_name, organizations), issuer, key)
-    return _signed(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False), key)
+    builder = _builder(_x509_name(common_name, organizations), issuer, key)
+    return _sign(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False), key)
 
 
-def _with_addresses(server: Pair, addresses: Sequence[str]) -> list[str]:
-    """The addresses to reissue a server certificate for; none if it has them all, or if the user supplied it."""
+def _addresses_for_reissue(server: Pair, addresses: Sequence[str]) -> list[str]:
+    """Return the addresses that a new serving certificate must cover: the current ones and ``addresses``.
+
+    Return an empty list if the certificate can stay, because it covers all of ``addresses`` or because the user supplied it.
+    """
     certificate = x509.load_pem_x509_certificate(server.certificate)
-    if certificate.issuer != _name(AUTHORITY):
+    if certificate.issuer != _x509_name(CA_COMMON_NAME):
         return []
-    known = [str(name.value) for name in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value]
-    return [] if set(addresses) <= set(known) else [name for name in (*known, *addresses) if name not in NAMES]
+    current_addresses = [str(name.value) for name in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value]
+    return (
+        []
+        if set(addresses) <= set(current_addresses)
+        else [name for name in (*current_addresses, *addresses) if name not in SERVER_DNS_NAMES]
+    )
 
 
 class Directory:
-    """The certificates of a server in a directory; those that are missing are made. Raises OSError."""
+    """The certificates and keys of a server, loaded from the directory ``path``. Missing ones are generated. Raises OSError.
+
+    ``authority`` is the cluster's CA, and ``proxy_authority`` is the front proxy's CA, which aggregated API servers trust.
+    """
 
     def __init__(self, path: Path, addresses: Sequence[str] = ()) -> None:
         self.path = path
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
-        authority = self._pair("ca", make_authority)
-        self.server = self._pair("apiserver", lambda: make_server(authority, addresses))
-        if wanted := _with_addresses(self.server, addresses):
+        authority = self._load_or_create("ca", make_authority)
+        self.server = self._load_or_create("apiserver", lambda: make_server(authority, addresses))
+        if all_addresses := _addresses_for_reissue(self.server, addresses):
             self.file("apiserver.crt").unlink()
-            self.server = self._pair("apiserver", lambda: make_server(authority, wanted))
-        self.admin = self._pair("admin", lambda: make_client(authority, "kubernetes-admin", ["system:masters"]))
+            self.server = self._load_or_create("apiserver", lambda: make_server(authority, all_addresses))
+        self.admin = self._load_or_create("admin", lambda: make_client(authority, "kubernetes-admin", ["system:masters"]))
         self.authority = authority
-        self.proxy_authority = self._pair("front-proxy-ca", lambda: make_authority("front-proxy-ca"))
-        self._pair(FRONT_PROXY, lambda: make_client(self.proxy_authority, FRONT_PROXY, []))
+        self.proxy_authority = self._load_or_create("front-proxy-ca", lambda: make_authority("front-proxy-ca"))
+        self._load_or_create(FRONT_PROXY, lambda: make_client(self.proxy_authority, FRONT_PROXY, []))
 
     def file(self, name: str) -> Path:
-        """The path of a file of the directory."""
+        """Return the path of a file in the directory."""
         return self.path / name
 
     def pair_files(self, name: str) -> tuple[str, str]:
         """The paths of a certificate and its key."""
         return str(self.file(f"{name}.crt")), str(self.file(f"{name}.key"))
 
-    def _pair(self, name: str, make: Callable[[], Pair]) -> Pair:
+    def _load_or_create(self, name: str, make: Callable[[], Pair]) -> Pair:
         certificate, key = self.file(f"{name}.crt"), self.file(f"{name}.key")
         if certificate.exists() and key.exists():
             return Pair(certificate.read_bytes(), key.read_bytes())

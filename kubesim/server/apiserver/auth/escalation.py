@@ -16,7 +16,7 @@ from kubesim.server.apiserver.auth.rbac import (
     Attributes,
     Rbac,
     compact_text,
-    uncovered,
+    uncovered_rules,
 )
 from kubesim.server.apiserver.auth.users import User
 from kubesim.server.apiserver.call import Call
@@ -24,7 +24,7 @@ from kubesim.types import Object
 
 
 def check(rbac: Rbac, call: Call, resource: str, obj: Object, old: Object | None) -> None:
-    """Raise 403 when the caller may not write this role or binding."""
+    """Raise 403 if the user may not write this role or binding, or 404 if a binding's role is missing. ``old`` is the stored object."""
     user, namespace = call.user, call.target.namespace
     name = (obj.get("metadata") or {}).get("name", "")
     if resource in (ROLES, CLUSTER_ROLES):
@@ -32,22 +32,24 @@ def check(rbac: Rbac, call: Call, resource: str, obj: Object, old: Object | None
             return
         if rbac.decide(user, Attributes("escalate", True, GROUP, resource.partition(".")[0], "", namespace, name)).allowed:
             return
-        _refuse_uncovered(rbac, user, namespace, obj.get("rules") or [], resource, name)
+        _require_permissions(rbac, user, namespace, obj.get("rules") or [], resource, name)
         is_aggregated = any(each and each.get("aggregationRule") for each in (obj, old))
-        if is_aggregated and uncovered(rbac.rules_of(user, "")[0], AlwaysAllow().rules_of(user, "")[0]):
-            raise forbidden(resource, name, "must have cluster-admin privileges to use the aggregationRule")
+        if is_aggregated:  # an aggregationRule can collect any permission, so the user must have them all
+            user_rules, _ = rbac.rules_of(user, "")
+            all_permissions, _ = AlwaysAllow().rules_of(user, "")
+            if uncovered_rules(user_rules, all_permissions):
+                raise forbidden(resource, name, "must have cluster-admin privileges to use the aggregationRule")
     elif resource in (BINDINGS, CLUSTER_BINDINGS):
-        reference = {"kind": "", "name": ""} | (obj.get("roleRef") or {})
-        if old is not None and (old.get("roleRef"), old.get("subjects")) == (reference, obj.get("subjects")):
+        role_ref = {"kind": "", "name": ""} | (obj.get("roleRef") or {})
+        if old is not None and (old.get("roleRef"), old.get("subjects")) == (role_ref, obj.get("subjects")):
             return
-        plural = "roles" if reference.get("kind") == "Role" else "clusterroles"
-        where = namespace
-        if rbac.decide(user, Attributes("bind", True, GROUP, plural, "", where, reference.get("name", ""))).allowed:
+        plural = "roles" if role_ref.get("kind") == "Role" else "clusterroles"
+        if rbac.decide(user, Attributes("bind", True, GROUP, plural, "", namespace, role_ref.get("name", ""))).allowed:
             return
-        rules, error = rbac.role_rules(reference, namespace)
+        rules, error = rbac.role_rules(role_ref, namespace)
         if error:
-            raise _not_found(plural, reference.get("name", ""))
-        _refuse_uncovered(rbac, user, namespace, list(rules), resource, name)
+            raise _not_found(plural, role_ref.get("name", ""))
+        _require_permissions(rbac, user, namespace, list(rules), resource, name)
 
 
 def _not_found(plural: str, name: str) -> ApiError:
@@ -55,9 +57,10 @@ def _not_found(plural: str, name: str) -> ApiError:
     return ApiError(404, "NotFound", f'{plural}.{GROUP} "{name}" not found', details)
 
 
-def _refuse_uncovered(rbac: Rbac, user: User, namespace: str, rules: list[Object], resource: str, name: str) -> None:
-    owned, _ = rbac.rules_of(user, namespace)
-    missing = uncovered(owned, rules)
+def _require_permissions(rbac: Rbac, user: User, namespace: str, rules: list[Object], resource: str, name: str) -> None:
+    """Raise 403 unless the user has every permission in ``rules``. ``resource`` and ``name`` are for the message."""
+    user_rules, _ = rbac.rules_of(user, namespace)
+    missing = uncovered_rules(user_rules, rules)
     if not missing:
         return
     groups = " ".join(f'"{group}"' for group in user.groups)

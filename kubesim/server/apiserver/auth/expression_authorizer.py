@@ -1,4 +1,4 @@
-"""Connect the CEL ``authorizer`` variable of policies and match conditions to the server's authorizer."""
+"""Back the ``authorizer`` variable of CEL expressions, in admission policies and match conditions, with the server's authorizer."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -7,19 +7,19 @@ from kubesim.api.cel.authorizer import Decision
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac
 from kubesim.server.apiserver.auth.users import User
 
-FACTS = ("verb", "group", "resource", "subresource", "namespace", "name")
+RESOURCE_ATTRIBUTES = ("verb", "group", "resource", "subresource", "namespace", "name")
 
 
-def decider(authorizer: Rbac | AlwaysAllow) -> Callable[[Mapping[str, Any], Mapping[str, str]], Decision]:
-    """Return the function that makes authorization decisions for CEL expressions."""
+def cel_authorizer(authorizer: Rbac | AlwaysAllow) -> Callable[[Mapping[str, Any], Mapping[str, str]], Decision]:
+    """Return the function that CEL calls with a UserInfo and the fields of an authorization check, such as verb and resource."""
 
-    def decide(user: Mapping[str, Any], facts: Mapping[str, str]) -> Decision:
-        who = User(user.get("username", ""), tuple(user.get("groups") or ()), user.get("uid", ""), user.get("extra") or {})
-        if "path" in facts:
-            asked = Attributes(facts.get("verb", ""), False, path=facts["path"])
+    def decide(user: Mapping[str, Any], check: Mapping[str, str]) -> Decision:
+        subject = User(user.get("username", ""), tuple(user.get("groups") or ()), user.get("uid", ""), user.get("extra") or {})
+        if "path" in check:
+            attributes = Attributes(check.get("verb", ""), False, path=check["path"])
         else:
-            asked = Attributes(is_resource=True, **{name: facts.get(name, "") for name in FACTS})
-        found = authorizer.decide(who, asked)
-        return Decision(found.allowed, found.reason, found.error)
+            attributes = Attributes(is_resource=True, **{name: check.get(name, "") for name in RESOURCE_ATTRIBUTES})
+        decision = authorizer.decide(subject, attributes)
+        return Decision(decision.allowed, decision.reason, decision.error)
 
     return decide

@@ -1,7 +1,9 @@
-"""ServiceAccount tokens: JSON Web Tokens that are valid while the account and the object that they are bound to exist.
+"""Issue and verify ServiceAccount tokens for the API server.
 
-A successful check is cached for ten seconds, as upstream does. Upstream:
-pkg/serviceaccount/{jwt,claims}.go.
+A token is a JSON Web Token. It is valid until it expires, or until its ServiceAccount or the object that it is bound to is deleted. A
+successful verification is cached for ten seconds, as upstream does.
+
+Upstream: pkg/serviceaccount/{jwt,claims}.go.
 """
 
 from base64 import b64decode
@@ -15,53 +17,53 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.controllers.service_account_tokens import LEGACY_ISSUER
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.server.apiserver.auth.token_keys import TokenKeys, algorithm, web_key
-from kubesim.server.apiserver.auth.users import CREDENTIAL, SERVICE_ACCOUNT_PREFIX, User, authenticated
+from kubesim.server.apiserver.auth.users import CREDENTIAL_ID_KEY, SERVICE_ACCOUNT_PREFIX, User, authenticated
 from kubesim.types import Object
 
-REMEMBERED_NS = 10 * SECOND
-REMEMBERED_MAX = 4096
+CACHE_TTL_NS = 10 * SECOND
+CACHE_ENTRIES_MAX = 4096
 LEEWAY_SECONDS = 60
-BINDABLE = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
-# PyJWT would compare times with the wall clock, but they are the cluster's. The audience depends on the caller.
+BINDABLE_RESOURCES = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
+# PyJWT's own checks are off: times must be compared with the cluster's clock, and the expected audience depends on the caller.
 DECODE_OPTIONS: Any = {"verify_exp": False, "verify_nbf": False, "verify_iat": False, "verify_aud": False}
 
 
 class Issuer:
-    """Signs and verifies tokens."""
+    """Signs and verifies tokens. ``url`` is their ``iss`` claim, and also the audience of the API server itself."""
 
     def __init__(self, server: ApiServer, url: str, keys: TokenKeys | None = None) -> None:
         self.url = url
         self._server = server
         self._keys = keys or TokenKeys()
-        self._jti = server.kernel.rng("kube-apiserver/token-id")
-        self._good: dict[str, tuple[int, User, tuple[str, ...]]] = {}
+        self._token_id_rng = server.kernel.rng("kube-apiserver/token-id")
+        self._verified: dict[str, tuple[int, User, tuple[str, ...]]] = {}  # token -> (expiry of the cache entry, user, audiences)
 
     def sign(self, account: Object, audiences: list[str], seconds: int, bound: Object | None) -> str:
-        """A token for a service account."""
+        """Issue a token for a ServiceAccount that is valid for ``seconds``. ``bound`` is the Pod, Secret or Node to bind it to."""
         now = self._server.kernel.now_ns // SECOND
         metadata = account["metadata"]
         namespace, name = metadata["namespace"], metadata["name"]
-        private: Object = {"namespace": namespace, "serviceaccount": {"name": name, "uid": metadata["uid"]}}
+        kubernetes_claims: Object = {"namespace": namespace, "serviceaccount": {"name": name, "uid": metadata["uid"]}}
         if bound is not None:
-            private[bound["kind"].lower()] = {"name": bound["metadata"]["name"], "uid": bound["metadata"]["uid"]}
+            kubernetes_claims[bound["kind"].lower()] = {"name": bound["metadata"]["name"], "uid": bound["metadata"]["uid"]}
             node = (bound.get("spec") or {}).get("nodeName")
             found = self._server.peek("nodes", "", node) if node else None
             if found is not None:
-                private["node"] = {"name": node, "uid": found["metadata"]["uid"]}
+                kubernetes_claims["node"] = {"name": node, "uid": found["metadata"]["uid"]}
         claims = {
             "aud": audiences,
             "exp": now + seconds,
             "iat": now,
             "iss": self.url,
-            "jti": self._jti.uuid(),
-            "kubernetes.io": private,
+            "jti": self._token_id_rng.uuid(),
+            "kubernetes.io": kubernetes_claims,
             "nbf": now,
             "sub": f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}",
         }
         return self.encode(claims)
 
     def encode(self, claims: Object) -> str:
-        """A token with these claims."""
+        """Sign these claims and return the token."""
         key_id, key = next(iter(self._keys.public.items()))
         return jwt.encode(claims, self._keys.signing, algorithm(key), headers={"kid": key_id, "typ": None})
 
@@ -74,7 +76,9 @@ class Issuer:
             return None
         if claims["iss"] == LEGACY_ISSUER:
             return self._legacy_claims(token, claims)
-        return claims if claims["nbf"] - LEEWAY_SECONDS <= self._server.kernel.now_ns // SECOND <= claims["exp"] + LEEWAY_SECONDS else None
+        now_seconds = self._server.kernel.now_ns // SECOND
+        is_current = claims["nbf"] - LEEWAY_SECONDS <= now_seconds <= claims["exp"] + LEEWAY_SECONDS
+        return claims if is_current else None
 
     def _decode(self, token: str) -> Object | None:
         for key in self._keys.public.values():
@@ -104,40 +108,48 @@ class Issuer:
     def verify(self, token: str) -> tuple[User, tuple[str, ...]] | None:
         """The user and audiences of a token, or None if it is invalid."""
         now_ns = self._server.kernel.now_ns
-        known = self._good.get(token)
-        if known is not None and known[0] > now_ns:
-            return known[1], known[2]
+        cached = self._verified.get(token)
+        if cached is not None:
+            expiry_ns, user, audiences = cached
+            if expiry_ns > now_ns:
+                return user, audiences
         claims = self.claims(token)
-        if claims is None or not self._is_alive(claims):
-            self._good.pop(token, None)
+        if claims is None or not self._bound_objects_exist(claims):
+            self._verified.pop(token, None)
             return None
         user, audiences = _user_of(claims), tuple(claims["aud"])
-        if len(self._good) >= REMEMBERED_MAX:
-            self._good.clear()
-        self._good[token] = (now_ns + REMEMBERED_NS, user, audiences)
+        if len(self._verified) >= CACHE_ENTRIES_MAX:
+            self._verified.clear()
+        self._verified[token] = (now_ns + CACHE_TTL_NS, user, audiences)
         return user, audiences
 
     def user_of(self, token: str) -> User | None:
-        """The user of a token whose audience is this server."""
-        found = self.verify(token)
-        return found[0] if found is not None and self.url in found[1] else None
+        """Return the user of a token, or None if it is invalid or this server is not among its audiences."""
+        verified = self.verify(token)
+        if verified is None:
+            return None
+        user, audiences = verified
+        return user if self.url in audiences else None
 
-    def _is_alive(self, claims: Object) -> bool:
-        """Whether the account and the bound object exist, and have not been terminating for a minute. A Pod's node does not count."""
-        private = claims["kubernetes.io"]
-        for kind in {"serviceaccount", "secret", "pod" if "pod" in private else "node"} & private.keys():
-            found = self._server.peek(f"{kind}s", "" if kind == "node" else private["namespace"], private[kind]["name"])
-            if found is None or found["metadata"]["uid"] != private[kind]["uid"]:
+    def _bound_objects_exist(self, claims: Object) -> bool:
+        """Whether the token's ServiceAccount and bound object exist, and have not been terminating for over a minute.
+
+        A token that is bound to a Pod also names the Pod's Node, but that Node need not exist.
+        """
+        kubernetes_claims = claims["kubernetes.io"]
+        for kind in {"serviceaccount", "secret", "pod" if "pod" in kubernetes_claims else "node"} & kubernetes_claims.keys():
+            found = self._server.peek(f"{kind}s", "" if kind == "node" else kubernetes_claims["namespace"], kubernetes_claims[kind]["name"])
+            if found is None or found["metadata"]["uid"] != kubernetes_claims[kind]["uid"]:
                 return False
-            deleted = found["metadata"].get("deletionTimestamp")
-            if deleted and parse_time(deleted) < self._server.kernel.now_ns - LEEWAY_SECONDS * SECOND:
+            deletion_timestamp = found["metadata"].get("deletionTimestamp")
+            if deletion_timestamp and parse_time(deletion_timestamp) < self._server.kernel.now_ns - LEEWAY_SECONDS * SECOND:
                 return False
         return True
 
     def bound_object(self, reference: Object, namespace: str) -> Object:
-        """The object that a token is to be bound to. Raises ApiError 400, 404 or 409."""
+        """Look up the ``boundObjectRef`` of a TokenRequest. Raises ApiError 400, 404 or 409."""
         version, kind = reference.get("apiVersion", ""), reference.get("kind", "")
-        resource = BINDABLE.get((version, kind))
+        resource = BINDABLE_RESOURCES.get((version, kind))
         if resource is None:
             group, _, name = version.rpartition("/")
             raise ApiError(400, "BadRequest", f"cannot bind token to object of type {group}/{name}, Kind={kind}")
@@ -151,7 +163,7 @@ class Issuer:
         return found
 
     def configuration(self, server_address: str) -> Object:
-        """The OpenID configuration."""
+        """Return the document for /.well-known/openid-configuration."""
         return {
             "issuer": self.url,
             "jwks_uri": f"https://{server_address}/openid/v1/jwks",
@@ -161,17 +173,17 @@ class Issuer:
         }
 
     def keys(self) -> Object:
-        """The public keys."""
+        """Return the public keys as a JSON Web Key Set, for /openid/v1/jwks."""
         return {"keys": [web_key(key) for key in self._keys.public.values()]}
 
 
 def _user_of(claims: Object) -> User:
-    private = claims["kubernetes.io"]
-    namespace = private["namespace"]
-    extra = {CREDENTIAL: (f"JTI={claims['jti']}",)} if "jti" in claims else {}
+    kubernetes_claims = claims["kubernetes.io"]
+    namespace = kubernetes_claims["namespace"]
+    extra = {CREDENTIAL_ID_KEY: (f"JTI={claims['jti']}",)} if "jti" in claims else {}
     for kind in ("node", "pod"):
-        if kind in private:
-            extra[f"authentication.kubernetes.io/{kind}-name"] = (private[kind]["name"],)
-            extra[f"authentication.kubernetes.io/{kind}-uid"] = (private[kind]["uid"],)
+        if kind in kubernetes_claims:
+            extra[f"authentication.kubernetes.io/{kind}-name"] = (kubernetes_claims[kind]["name"],)
+            extra[f"authentication.kubernetes.io/{kind}-uid"] = (kubernetes_claims[kind]["uid"],)
     groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}")
-    return authenticated(User(claims["sub"], groups, private["serviceaccount"]["uid"], extra))
+    return authenticated(User(claims["sub"], groups, kubernetes_claims["serviceaccount"]["uid"], extra))

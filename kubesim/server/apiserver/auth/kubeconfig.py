@@ -1,4 +1,4 @@
-"""The kubeconfig that the server writes at startup: its URL, its CA and the administrator's certificate."""
+"""Build and write the kubeconfig with which clients reach the server. It has the server's URL, its CA and a client certificate."""
 
 import base64
 import contextlib
@@ -17,15 +17,18 @@ SECTIONS = ("clusters", "users", "contexts")
 def kubeconfig(server: str, authority: bytes, admin: Pair, name: str = "kubesim") -> bytes:
     """A kubeconfig with one cluster, one user and one context."""
 
-    def text(data: bytes) -> str:
+    def to_base64(data: bytes) -> str:
         return base64.b64encode(data).decode()
 
     document = {
         "apiVersion": "v1",
         "kind": "Config",
-        "clusters": [{"name": name, "cluster": {"server": server, "certificate-authority-data": text(authority)}}],
+        "clusters": [{"name": name, "cluster": {"server": server, "certificate-authority-data": to_base64(authority)}}],
         "users": [
-            {"name": f"{name}-admin", "user": {"client-certificate-data": text(admin.certificate), "client-key-data": text(admin.key)}}
+            {
+                "name": f"{name}-admin",
+                "user": {"client-certificate-data": to_base64(admin.certificate), "client-key-data": to_base64(admin.key)},
+            }
         ],
         "contexts": [{"name": name, "context": {"cluster": name, "user": f"{name}-admin"}}],
         "current-context": name,
@@ -49,7 +52,7 @@ def write(path: Path, content: bytes) -> None:
     try:
         with contextlib.suppress(OSError):  # NFS cannot lock a directory
             fcntl.flock(lock, fcntl.LOCK_EX)
-        write_private(path, yaml_text.dump(_merged(read(path), parse_documents(content.decode())[0].value)))
+        write_private(path, yaml_text.dump(_merge(read(path), parse_documents(content.decode())[0].value)))
     finally:
         os.close(lock)
 
@@ -68,13 +71,14 @@ def _is_section(entries: object) -> bool:
     return isinstance(entries, list) and all(isinstance(entry, dict) for entry in entries)
 
 
-def _merged(old: Object, new: Object) -> Object:
+def _merge(old: Object, new: Object) -> Object:
+    """Merge two kubeconfigs. ``new`` has one entry in each section, which replaces the old entry of the same name."""
     merged = old | new
     for section in SECTIONS:
-        [ours] = new[section]
+        [new_entry] = new[section]
         for entry in old.get(section) or ():
-            if entry.get("name") != ours["name"]:
+            if entry.get("name") != new_entry["name"]:
                 merged[section].append(entry)
             elif section == "contexts" and isinstance(entry.get("context"), dict):
-                ours["context"] = entry["context"] | ours["context"]  # keeps the namespace that the user chose
+                new_entry["context"] = entry["context"] | new_entry["context"]  # keeps the namespace that the user chose
     return merged

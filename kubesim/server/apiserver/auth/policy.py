@@ -1,8 +1,12 @@
-"""The default RBAC roles and bindings of Kubernetes v1.36.
+"""The default RBAC roles and bindings of Kubernetes v1.36, which ``kubesim serve`` creates at startup.
 
-Each line is one rule: verbs, API groups, resources and optional names, or verbs and non-resource URLs. ``R`` stands for get, list and
-watch, ``E`` for the events rule, and ``core`` for the core group. Each controller role is bound to the ServiceAccount of the same name in
-kube-system.
+The tables use a compact notation, with one rule per line::
+
+    VERBS; API GROUPS; RESOURCES[; RESOURCE NAMES]
+    VERBS; /: NON-RESOURCE URLS
+
+``R``, ``W`` and ``RW`` stand for the read verbs, the write verbs and both. ``core`` is the core group. A line with only ``E`` is the rule
+that allows writing Events. Each controller role is bound to the ServiceAccount of the same name in kube-system.
 
 Upstream: plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{policy,controller_policy,namespace_policy}.go.
 """
@@ -18,9 +22,9 @@ from kubesim.types import Object
 READ = ("get", "list", "watch")
 READ_WRITE = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 WRITE = ("create", "delete", "deletecollection", "patch", "update")
-WORDS = {"R": READ, "RW": READ_WRITE, "W": WRITE}
-EVENTS = "create patch update; core events.k8s.io; events"
-AGGREGATE = "rbac.authorization.k8s.io/aggregate-to-"
+VERB_ABBREVIATIONS = {"R": READ, "RW": READ_WRITE, "W": WRITE}
+EVENTS_RULE = "create patch update; core events.k8s.io; events"
+AGGREGATE_LABEL_PREFIX = "rbac.authorization.k8s.io/aggregate-to-"
 USER = "system:apiserver"
 
 CLUSTER_ROLE_RULES: dict[str, str] = {
@@ -411,9 +415,11 @@ CONTROLLER_RULES: dict[str, str] = {
         R; storage.k8s.io; csidrivers""",
 }
 
-AGGREGATED = {"admin": "", "edit": "admin", "view": "edit"}  # role -> the role that it aggregates to
-PARTS = {"system:aggregate-to-admin": "admin", "system:aggregate-to-edit": "edit", "system:aggregate-to-view": "view"}
+# Both map a ClusterRole to the one that its rules are aggregated into. The first has the roles that have an aggregationRule themselves.
+AGGREGATED_ROLES = {"admin": "", "edit": "admin", "view": "edit"}
+AGGREGATION_SOURCES = {"system:aggregate-to-admin": "admin", "system:aggregate-to-edit": "edit", "system:aggregate-to-view": "view"}
 _USER, _GROUP = "User", "Group"
+# The name of a ClusterRole and of its binding -> the (kind, name) of each subject
 CLUSTER_BINDING_SUBJECTS: dict[str, tuple[tuple[str, str], ...]] = {
     "cluster-admin": ((_GROUP, "system:masters"),),
     "system:monitoring": ((_GROUP, "system:monitoring"),),
@@ -428,9 +434,10 @@ CLUSTER_BINDING_SUBJECTS: dict[str, tuple[tuple[str, str], ...]] = {
     "system:service-account-issuer-discovery": ((_GROUP, "system:serviceaccounts"),),
     "system:node": (),
 }
-_LOCKS = """
+_LEADER_ELECTION_RULES = """
         create get list update watch; coordination.k8s.io; leases
         create get list update watch; coordination.k8s.io; leasecandidates"""
+# (namespace, name) of a Role -> its rules
 NAMESPACE_ROLE_RULES: dict[tuple[str, str], str] = {
     ("kube-system", "extension-apiserver-authentication-reader"): """
         R; core; configmaps; extension-apiserver-authentication""",
@@ -441,13 +448,14 @@ NAMESPACE_ROLE_RULES: dict[tuple[str, str], str] = {
     ("kube-system", "system:controller:token-cleaner"): """
         delete get list watch; core; secrets
         E""",
-    ("kube-system", "system::leader-locking-kube-controller-manager"): _LOCKS,
-    ("kube-system", "system::leader-locking-kube-scheduler"): _LOCKS,
+    ("kube-system", "system::leader-locking-kube-controller-manager"): _LEADER_ELECTION_RULES,
+    ("kube-system", "system::leader-locking-kube-scheduler"): _LEADER_ELECTION_RULES,
     ("kube-public", "system:controller:bootstrap-signer"): """
         R; core; configmaps
         update; core; configmaps; cluster-info
         E""",
 }
+# (namespace, name) of a RoleBinding -> (the name of its Role, the (kind, name) of each subject)
 NAMESPACE_BINDINGS: dict[tuple[str, str], tuple[str, tuple[tuple[str, str], ...]]] = {
     ("kube-system", "system:controller:bootstrap-signer"): (
         "system:controller:bootstrap-signer",
@@ -475,13 +483,13 @@ NAMESPACE_BINDINGS: dict[tuple[str, str], tuple[str, tuple[tuple[str, str], ...]
 
 
 def parse_rules(text: str) -> list[Object]:
-    """Parse rules, one per line."""
-    return [_rule(EVENTS if line.strip() == "E" else line.strip()) for line in text.strip().splitlines()]
+    """Parse the notation of the tables above into PolicyRule objects."""
+    return [_parse_rule(EVENTS_RULE if line.strip() == "E" else line.strip()) for line in text.strip().splitlines()]
 
 
-def _rule(line: str) -> Object:
+def _parse_rule(line: str) -> Object:
     parts = [part.strip() for part in line.split(";")]
-    verbs = [verb for word in parts[0].split() for verb in WORDS.get(word, (word,))]
+    verbs = [verb for word in parts[0].split() for verb in VERB_ABBREVIATIONS.get(word, (word,))]
     if parts[1].startswith("/:"):
         return {"verbs": verbs, "nonResourceURLs": parts[1][2:].split()}
     groups = ["" if group == "core" else group for group in parts[1].split()]
@@ -506,18 +514,18 @@ def _subject(kind: str, name: str, namespace: str = "kube-system") -> Object:
     return {"kind": kind, "apiGroup": GROUP, "name": name}
 
 
-def _typed(kind: str, metadata: Object, **rest: Any) -> Object:
-    return {"apiVersion": f"{GROUP}/v1", "kind": kind, "metadata": metadata, **rest}
+def _rbac_object(kind: str, metadata: Object, **fields: Any) -> Object:
+    return {"apiVersion": f"{GROUP}/v1", "kind": kind, "metadata": metadata, **fields}
 
 
 def _binding(kind: str, role_kind: str, metadata: Object, role: str, subjects: tuple[tuple[str, str], ...], namespace: str) -> Object:
     reference = {"apiGroup": GROUP, "kind": role_kind, "name": role}
-    rest = {"subjects": [_subject(*subject, namespace) for subject in subjects]} if subjects else {}
-    return _typed(kind, metadata, roleRef=reference, **rest)
+    fields = {"subjects": [_subject(*subject, namespace) for subject in subjects]} if subjects else {}
+    return _rbac_object(kind, metadata, roleRef=reference, **fields)
 
 
 def policy_requests() -> Iterator[Request]:
-    """Create requests for all default roles and bindings, sorted by name within each kind."""
+    """Yield requests that create all default roles and bindings, sorted by name within each kind."""
     for resource, namespace, obj in _objects():
         request = create(resource, namespace, obj)
         request.user = USER
@@ -526,22 +534,23 @@ def policy_requests() -> Iterator[Request]:
 
 @cache
 def _objects() -> tuple[tuple[str, str, Object], ...]:
+    """Return (resource, namespace, object) for each default role and binding."""
     return (*_cluster_objects(), *_namespace_objects())
 
 
 def _cluster_objects() -> Iterator[tuple[str, str, Object]]:
     roles = {name: parse_rules(text) for name, text in CLUSTER_ROLE_RULES.items()}
     roles |= {f"system:controller:{name}": parse_rules(text) for name, text in CONTROLLER_RULES.items()}
-    for name in sorted((*roles, *AGGREGATED)):
+    for name in sorted((*roles, *AGGREGATED_ROLES)):
         labels = {}
-        if AGGREGATED.get(name):
-            labels = {f"{AGGREGATE}{AGGREGATED[name]}": "true"}
-        elif name in PARTS:
-            labels = {f"{AGGREGATE}{PARTS[name]}": "true"}
-        rest: Object = {"rules": roles[name]} if name in roles else {}
-        if name in AGGREGATED:
-            rest["aggregationRule"] = {"clusterRoleSelectors": [{"matchLabels": {f"{AGGREGATE}{name}": "true"}}]}
-        yield CLUSTER_ROLES, "", _typed("ClusterRole", _metadata(name, **labels), **rest)
+        if AGGREGATED_ROLES.get(name):
+            labels = {f"{AGGREGATE_LABEL_PREFIX}{AGGREGATED_ROLES[name]}": "true"}
+        elif name in AGGREGATION_SOURCES:
+            labels = {f"{AGGREGATE_LABEL_PREFIX}{AGGREGATION_SOURCES[name]}": "true"}
+        fields: Object = {"rules": roles[name]} if name in roles else {}
+        if name in AGGREGATED_ROLES:
+            fields["aggregationRule"] = {"clusterRoleSelectors": [{"matchLabels": {f"{AGGREGATE_LABEL_PREFIX}{name}": "true"}}]}
+        yield CLUSTER_ROLES, "", _rbac_object("ClusterRole", _metadata(name, **labels), **fields)
     subjects = {**CLUSTER_BINDING_SUBJECTS, **{f"system:controller:{name}": (("ServiceAccount", name),) for name in CONTROLLER_RULES}}
     for name in sorted(subjects):
         yield CLUSTER_BINDINGS, "", _binding("ClusterRoleBinding", "ClusterRole", _metadata(name), name, subjects[name], "kube-system")
@@ -549,6 +558,6 @@ def _cluster_objects() -> Iterator[tuple[str, str, Object]]:
 
 def _namespace_objects() -> Iterator[tuple[str, str, Object]]:
     for (namespace, name), text in sorted(NAMESPACE_ROLE_RULES.items()):
-        yield ROLES, namespace, _typed("Role", _metadata(name, namespace), rules=parse_rules(text))
+        yield ROLES, namespace, _rbac_object("Role", _metadata(name, namespace), rules=parse_rules(text))
     for (namespace, name), (role, subjects) in sorted(NAMESPACE_BINDINGS.items()):
         yield BINDINGS, namespace, _binding("RoleBinding", "Role", _metadata(name, namespace), role, subjects, "kube-system")

@@ -1,4 +1,4 @@
-"""The RBAC authorizer.
+"""The API server's authorizers (RBAC, AlwaysAllow and AlwaysDeny), and the rule comparison that prevents privilege escalation.
 
 Each user's rules are cached until a role or binding changes. A decision stops at the first rule that allows the request.
 
@@ -46,18 +46,18 @@ class Grant(NamedTuple):
     namespace: str
     rules: Sequence[Object]
     reason: str
-    error: str
+    error: str  # set if the binding's role does not exist
 
 
 class AlwaysAllow:
-    """``--authorization-mode=AlwaysAllow``."""
+    """The authorizer of ``--authorization-mode=AlwaysAllow``."""
 
-    def decide(self, user: User, asked: Attributes) -> Decision:
-        """Allow."""
+    def decide(self, user: User, attributes: Attributes) -> Decision:
+        """Allow every request."""
         return Decision(True)
 
     def rules_of(self, user: User, namespace: str) -> tuple[list[Object], list[str]]:
-        """Everything."""
+        """Return rules that allow everything, and no errors."""
         return [
             {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
             {"verbs": ["*"], "nonResourceURLs": ["*"]},
@@ -65,15 +65,15 @@ class AlwaysAllow:
 
 
 class Rbac:
-    """The authorizer over an apiserver's roles and bindings."""
+    """Authorizes requests by the roles and bindings that are stored in an apiserver."""
 
     def __init__(self, server: ApiServer) -> None:
         self._server = server
-        self._grants: dict[tuple[str, tuple[str, ...]], list[Grant]] = {}
-        server.audit.append(self._on_write)
+        self._grants: dict[tuple[str, tuple[str, ...]], list[Grant]] = {}  # a cache, keyed by (user name, groups)
+        server.audit.append(self._on_write)  # ``server.audit`` is the list of callbacks that run after each write
 
     def watch_other_servers(self) -> None:
-        """Also notice the roles and bindings that other servers on the same etcd write."""
+        """Also invalidate the cache when another API server on the same etcd changes a role or binding."""
         for resource in sorted(RESOURCES):
             Reflector(self._server, resource, lambda obj: self._grants.clear(), lambda obj: self._grants.clear()).start()
 
@@ -81,20 +81,20 @@ class Rbac:
         if request.resource in RESOURCES:
             self._grants.clear()
 
-    def decide(self, user: User, asked: Attributes) -> Decision:
+    def decide(self, user: User, attributes: Attributes) -> Decision:
         """Authorize a request. O(rules of the user)."""
         if MASTERS in user.groups:
             return Decision(True)
         errors: list[str] = []
         for grant in self._grants_of(user):
-            if grant.namespace and grant.namespace != asked.namespace:
+            if grant.namespace and grant.namespace != attributes.namespace:
                 continue
             if grant.error:
                 errors.append(grant.error)
             for rule in grant.rules:
-                if allows(rule, asked):
+                if allows(rule, attributes):
                     return Decision(True, f"RBAC: allowed by {grant.reason}")
-        return Decision(False, _reasons(errors))
+        return Decision(False, _format_errors(errors))
 
     def rules_of(self, user: User, namespace: str) -> tuple[list[Object], list[str]]:
         """All rules of a user in a namespace, for SelfSubjectRulesReview, and any evaluation errors."""
@@ -113,33 +113,33 @@ class Rbac:
         if found is None:
             if len(self._grants) > 10_000:
                 self._grants.clear()
-            found = self._grants[key] = list(self._gather(user))
+            found = self._grants[key] = list(self._find_grants(user))
         return found
 
-    def _gather(self, user: User) -> Iterator[Grant]:
+    def _find_grants(self, user: User) -> Iterator[Grant]:
         server = self._server
         for resource in (CLUSTER_BINDINGS, BINDINGS):
             for binding in server.peek_all(resource):
-                subject = _subject_of(binding, user)
+                subject = _matching_subject(binding, user)
                 if subject is None:
                     continue
                 namespace = binding["metadata"].get("namespace", "")
                 name = binding["metadata"]["name"]
                 reference = binding["roleRef"]
                 rules, error = self.role_rules(reference, namespace)
-                what = f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
-                yield Grant(namespace, rules, f'{what} of {reference["kind"]} "{reference["name"]}" to {subject}', error)
+                description = f'RoleBinding "{name}/{namespace}"' if namespace else f'ClusterRoleBinding "{name}"'
+                yield Grant(namespace, rules, f'{description} of {reference["kind"]} "{reference["name"]}" to {subject}', error)
 
     def role_rules(self, reference: Object, namespace: str) -> tuple[Sequence[Object], str]:
-        """The rules of a role that a binding refers to, and an error when it is not there."""
+        """Return the rules of the role that a binding's ``roleRef`` names, and an error message if that role does not exist."""
         if reference["kind"] == "Role":
             role = self._server.peek(ROLES, namespace, reference["name"])
-            word = "role"
+            singular = "role"
         else:
             role = self._server.peek(CLUSTER_ROLES, "", reference["name"])
-            word = "clusterrole"
+            singular = "clusterrole"
         if role is None:
-            return (), f'{word}.{GROUP} "{reference["name"]}" not found'
+            return (), f'{singular}.{GROUP} "{reference["name"]}" not found'
         return role.get("rules") or (), ""
 
 
@@ -150,14 +150,15 @@ class AlwaysDeny(Rbac):
         return []
 
 
-def _reasons(errors: Sequence[str]) -> str:
+def _format_errors(errors: Sequence[str]) -> str:
     if not errors:
         return ""
     unique = list(dict.fromkeys(errors))
     return f"RBAC: {unique[0]}" if len(unique) == 1 else f"RBAC: [{', '.join(unique)}]"
 
 
-def _subject_of(binding: Object, user: User) -> str | None:
+def _matching_subject(binding: Object, user: User) -> str | None:
+    """Describe the binding's first subject that matches the user, or return None if there is none."""
     namespace = binding["metadata"].get("namespace", "")
     for subject in binding.get("subjects") or ():
         kind, name = subject.get("kind"), subject.get("name", "")
@@ -166,30 +167,30 @@ def _subject_of(binding: Object, user: User) -> str | None:
         if kind == "Group" and name in user.groups:
             return f'Group "{name}"'
         if kind == "ServiceAccount":
-            home = subject.get("namespace") or namespace
-            if user.name == f"{SERVICE_ACCOUNT_PREFIX}{home}:{name}":
-                return f'ServiceAccount "{name}/{home}"'
+            account_namespace = subject.get("namespace") or namespace
+            if user.name == f"{SERVICE_ACCOUNT_PREFIX}{account_namespace}:{name}":
+                return f'ServiceAccount "{name}/{account_namespace}"'
     return None
 
 
-def allows(rule: Object, asked: Attributes) -> bool:
+def allows(rule: Object, attributes: Attributes) -> bool:
     """Whether a rule allows a request."""
     verbs = rule.get("verbs") or ()
-    if "*" not in verbs and asked.verb not in verbs:
+    if "*" not in verbs and attributes.verb not in verbs:
         return False
-    if not asked.is_resource:
-        return any(_path_matches(path, asked.path) for path in rule.get("nonResourceURLs") or ())
+    if not attributes.is_resource:
+        return any(_path_matches(path, attributes.path) for path in rule.get("nonResourceURLs") or ())
     groups = rule.get("apiGroups") or ()
-    if "*" not in groups and asked.group not in groups:
+    if "*" not in groups and attributes.group not in groups:
         return False
-    whole = f"{asked.resource}/{asked.subresource}" if asked.subresource else asked.resource
+    full_name = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource
     for resource in rule.get("resources") or ():
-        if resource in ("*", whole) or (asked.subresource and resource == f"*/{asked.subresource}"):
+        if resource in ("*", full_name) or (attributes.subresource and resource == f"*/{attributes.subresource}"):
             break
     else:
         return False
     names = rule.get("resourceNames") or ()
-    return not names or asked.name in names
+    return not names or attributes.name in names
 
 
 def _path_matches(pattern: str, path: str) -> bool:
@@ -198,26 +199,32 @@ def _path_matches(pattern: str, path: str) -> bool:
     return pattern.endswith("*") and path.startswith(pattern.rstrip("*"))
 
 
-def forbidden_message(user: User, asked: Attributes, reason: str = "") -> str:
+def forbidden_message(user: User, attributes: Attributes, reason: str = "") -> str:
     """Upstream's Forbidden message, without the prefix that names the object."""
-    if not asked.is_resource:
-        text = f'User "{user.name}" cannot {asked.verb} path "{asked.path}"'
+    if not attributes.is_resource:
+        text = f'User "{user.name}" cannot {attributes.verb} path "{attributes.path}"'
     else:
-        resource = f"{asked.resource}/{asked.subresource}" if asked.subresource else asked.resource
-        where = f'in the namespace "{asked.namespace}"' if asked.namespace else "at the cluster scope"
-        text = f'User "{user.name}" cannot {asked.verb} resource "{resource}" in API group "{asked.group}" {where}'
+        resource = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource
+        where = f'in the namespace "{attributes.namespace}"' if attributes.namespace else "at the cluster scope"
+        text = f'User "{user.name}" cannot {attributes.verb} resource "{resource}" in API group "{attributes.group}" {where}'
     return f"{text}: {reason}" if reason else text
 
 
 # -- privilege escalation prevention --
 
 
-def uncovered(owned: Sequence[Object], wanted: Sequence[Object]) -> list[Object]:
-    """The elementary rules among ``wanted`` that ``owned`` does not cover."""
-    return [piece for rule in wanted for piece in _pieces(rule) if not any(_covers(have, piece) for have in owned)]
+def uncovered_rules(user_rules: Sequence[Object], requested_rules: Sequence[Object]) -> list[Object]:
+    """Split ``requested_rules`` into single permissions, and return those that ``user_rules`` do not grant."""
+    return [
+        permission
+        for rule in requested_rules
+        for permission in _single_permission_rules(rule)
+        if not any(_covers(user_rule, permission) for user_rule in user_rules)
+    ]
 
 
-def _pieces(rule: Object) -> Iterator[Object]:
+def _single_permission_rules(rule: Object) -> Iterator[Object]:
+    """Split a rule into rules with one verb and one resource or URL each."""
     for group in rule.get("apiGroups") or ():
         for resource in rule.get("resources") or ():
             for verb in rule.get("verbs") or ():
@@ -231,41 +238,44 @@ def _pieces(rule: Object) -> Iterator[Object]:
             yield {"nonResourceURLs": [path], "verbs": [verb]}
 
 
-def _covers(have: Object, piece: Object) -> bool:
-    verbs = have.get("verbs") or ()
-    if "*" not in verbs and piece["verbs"][0] not in verbs:
+def _covers(user_rule: Object, permission: Object) -> bool:
+    """Whether a rule grants ``permission``, which is a rule with one verb and one resource or URL."""
+    verbs = user_rule.get("verbs") or ()
+    if "*" not in verbs and permission["verbs"][0] not in verbs:
         return False
-    if "nonResourceURLs" in piece:
-        path = piece["nonResourceURLs"][0]
-        return any(url in ("*", path) or (url.endswith("*") and path.startswith(url[:-1])) for url in have.get("nonResourceURLs") or ())
-    groups, resources = have.get("apiGroups") or (), have.get("resources") or ()
-    if "*" not in groups and piece["apiGroups"][0] not in groups:
+    if "nonResourceURLs" in permission:
+        path = permission["nonResourceURLs"][0]
+        return any(
+            url in ("*", path) or (url.endswith("*") and path.startswith(url[:-1])) for url in user_rule.get("nonResourceURLs") or ()
+        )
+    groups, resources = user_rule.get("apiGroups") or (), user_rule.get("resources") or ()
+    if "*" not in groups and permission["apiGroups"][0] not in groups:
         return False
-    resource = piece["resources"][0]
+    resource = permission["resources"][0]
     _, _, subresource = resource.partition("/")
     if "*" not in resources and resource not in resources and not (subresource and f"*/{subresource}" in resources):
         return False
-    names = have.get("resourceNames") or ()
-    return not names or (bool(piece.get("resourceNames")) and piece["resourceNames"][0] in names)
+    names = user_rule.get("resourceNames") or ()
+    return not names or (bool(permission.get("resourceNames")) and permission["resourceNames"][0] in names)
 
 
-def compact_text(pieces: Sequence[Object]) -> list[str]:
+def compact_text(permissions: Sequence[Object]) -> list[str]:
     """Format rules as in upstream's escalation error: grouped by resource and sorted."""
-    merged: dict[tuple[str, ...], list[str]] = {}
-    for piece in pieces:
-        if "nonResourceURLs" in piece:
-            key: tuple[str, ...] = ("url", *piece["nonResourceURLs"])
+    verbs_by_target: dict[tuple[str, ...], list[str]] = {}  # keyed by ("url", URL) or ("resource", group, resource[, name])
+    for permission in permissions:
+        if "nonResourceURLs" in permission:
+            key: tuple[str, ...] = ("url", *permission["nonResourceURLs"])
         else:
-            key = ("resource", piece["apiGroups"][0], piece["resources"][0], *piece.get("resourceNames", ()))
-        verbs = merged.setdefault(key, [])
-        if piece["verbs"][0] not in verbs:
-            verbs.append(piece["verbs"][0])
+            key = ("resource", permission["apiGroups"][0], permission["resources"][0], *permission.get("resourceNames", ()))
+        verbs = verbs_by_target.setdefault(key, [])
+        if permission["verbs"][0] not in verbs:
+            verbs.append(permission["verbs"][0])
     lines = []
-    for key, verbs in merged.items():
-        shown = ", ".join(f'"{verb}"' for verb in verbs)
+    for key, verbs in verbs_by_target.items():
+        quoted_verbs = ", ".join(f'"{verb}"' for verb in verbs)
         if key[0] == "url":
-            lines.append(f'{{NonResourceURLs:["{key[1]}"], Verbs:[{shown}]}}')
+            lines.append(f'{{NonResourceURLs:["{key[1]}"], Verbs:[{quoted_verbs}]}}')
         else:
             names = f', ResourceNames:["{key[3]}"]' if len(key) > 3 else ""
-            lines.append(f'{{APIGroups:["{key[1]}"], Resources:["{key[2]}"]{names}, Verbs:[{shown}]}}')
+            lines.append(f'{{APIGroups:["{key[1]}"], Resources:["{key[2]}"]{names}, Verbs:[{quoted_verbs}]}}')
     return sorted(lines)

@@ -1,4 +1,6 @@
-"""The create-only auth resources: SelfSubjectReview, the access reviews, TokenReview and TokenRequest.
+"""The handlers of SelfSubjectReview, TokenReview, TokenRequest and the authorization reviews.
+
+A client creates one of these objects and gets it back with its ``status`` filled in. Nothing is stored.
 
 Upstream: pkg/registry/{authentication,authorization}, pkg/registry/core/serviceaccount/storage/token.go and the validation of their types.
 """
@@ -12,8 +14,8 @@ from kubesim.apiserver.dynamic.operation import CREATE
 from kubesim.apiserver.metadata import check_namespace
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND, format_time
-from kubesim.server.apiserver.admitting import admitted, operation_of, settled
-from kubesim.server.apiserver.answers import Answer
+from kubesim.server.apiserver.admitting import admit_body, operation_of, run_admission
+from kubesim.server.apiserver.answers import Response
 from kubesim.server.apiserver.auth.access_checks import check_review
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import Attributes
@@ -38,79 +40,87 @@ class Reviews:
         self._authorizer = authorizer
         self._issuer = issuer
         self._handlers: Mapping[tuple[str, str], Callable[[Call, Object], Object]] = {
-            (AUTHENTICATION, "selfsubjectreviews"): self._self_subject,
+            (AUTHENTICATION, "selfsubjectreviews"): self._self_subject_review,
             (AUTHENTICATION, "tokenreviews"): self._token_review,
-            (AUTHORIZATION, "selfsubjectaccessreviews"): self._self_access,
-            (AUTHORIZATION, "subjectaccessreviews"): self._subject_access,
-            (AUTHORIZATION, "localsubjectaccessreviews"): self._local_access,
-            (AUTHORIZATION, "selfsubjectrulesreviews"): self._rules,
+            (AUTHORIZATION, "selfsubjectaccessreviews"): self._self_access_review,
+            (AUTHORIZATION, "subjectaccessreviews"): self._subject_access_review,
+            (AUTHORIZATION, "localsubjectaccessreviews"): self._local_access_review,
+            (AUTHORIZATION, "selfsubjectrulesreviews"): self._rules_review,
         }
 
-    def answer(self, call: Call) -> Answer | None:
+    def respond(self, call: Call) -> Response | None:
         """The response to a review or token request, or None for any other call. Raises ApiError."""
         target, route = call.target, call.route
         assert route is not None
         if target.group == "" and target.resource == "serviceaccounts" and target.subresource == "token":
-            return self._plain(call, self._token_request(call, self._body(call, "TokenRequest", f"{AUTHENTICATION}/v1")))
+            return self._created_response(call, self._token_request(call, self._decode_body(call, "TokenRequest", f"{AUTHENTICATION}/v1")))
         handler = self._handlers.get((target.group, target.resource))
         if handler is None:
             return None
-        body = admitted(self._server, call, CREATE, self._body(call, route.kind, route.api_version))
-        return self._plain(call, handler(call, body))
+        body = admit_body(self._server, call, CREATE, self._decode_body(call, route.kind, route.api_version))
+        return self._created_response(call, handler(call, body))
 
-    def _body(self, call: Call, kind: str, api_version: str) -> Object:
-        form = media.negotiate(call.headers.get("accept", ""), transforms=(media.PARTIAL,))  # these kinds have no table
-        if form is None:
+    def _decode_body(self, call: Call, kind: str, api_version: str) -> Object:
+        fmt = media.negotiate(call.headers.get("accept", ""), transforms=(media.PARTIAL,))  # these kinds have no table
+        if fmt is None:
             raise media.not_acceptable()
-        call.form = form
-        body = bodies.decode_part(call, api_version, kind)
-        given = (body.get("apiVersion") or api_version, body.get("kind") or kind)
-        if given != (api_version, kind):
-            version = given[0].rpartition("/")[2]
+        call.response_format = fmt
+        body = bodies.decode_subresource_body(call, api_version, kind)
+        sent_api_version = body.get("apiVersion") or api_version
+        sent_kind = body.get("kind") or kind
+        if (sent_api_version, sent_kind) != (api_version, kind):
+            version = sent_api_version.rpartition("/")[2]
             raise bad_request(
-                f'{given[1]} in version "{version}" cannot be handled as a {kind}: no kind "{given[1]}" is registered for version '
-                f'"{given[0]}" in scheme "k8s.io/kubernetes/pkg/api/legacyscheme/scheme.go:30"'
+                f'{sent_kind} in version "{version}" cannot be handled as a {kind}: no kind "{sent_kind}" is registered for version '
+                f'"{sent_api_version}" in scheme "k8s.io/kubernetes/pkg/api/legacyscheme/scheme.go:30"'
             )
         check_namespace(call.target.namespace, (body.get("metadata") or {}).get("namespace"))
         return {"kind": kind, "apiVersion": api_version, **{key: value for key, value in body.items() if key not in ("kind", "apiVersion")}}
 
-    def _plain(self, call: Call, obj: Object) -> Answer:
-        return Answer(201, self._encoder.any(obj, call.form.media), call.form.media)
+    def _created_response(self, call: Call, obj: Object) -> Response:
+        return Response(201, self._encoder.encode_object(obj, call.response_format.media), call.response_format.media)
 
     # -- authentication --
 
-    def _self_subject(self, call: Call, body: Object) -> Object:
+    def _self_subject_review(self, call: Call, body: Object) -> Object:
         metadata = {"creationTimestamp": self._server.now_text()}
         return {"kind": body["kind"], "apiVersion": body["apiVersion"], "metadata": metadata, "status": {"userInfo": call.user.info}}
 
     def _token_review(self, call: Call, body: Object) -> Object:
         spec = body.get("spec") or {}
-        token, wanted = spec.get("token", ""), spec.get("audiences") or [self._issuer.url]
+        token = spec.get("token", "")
+        requested_audiences = spec.get("audiences") or [self._issuer.url]
         if not token:
             raise bad_request("token is required for TokenReview in authentication")
-        static = self._authenticator.tokens.get(token)
-        signed = None if static is not None else self._issuer.verify(token)
+        static_user = self._authenticator.tokens.get(token)  # from --token-auth-file
+        verified = None if static_user is not None else self._issuer.verify(token)
         status: Object
-        if static is not None:
-            status = {"authenticated": True, "user": static.info, "audiences": [each for each in wanted if each == self._issuer.url]}
-        elif signed is not None:
-            user, audiences = signed
-            common = [each for each in audiences if each in wanted]
+        if static_user is not None:
+            status = {
+                "authenticated": True,
+                "user": static_user.info,
+                "audiences": [each for each in requested_audiences if each == self._issuer.url],
+            }
+        elif verified is not None:
+            user, audiences = verified
+            common = [each for each in audiences if each in requested_audiences]
             if common:
                 status = {"authenticated": True, "user": user.info, "audiences": common}
             else:
-                shown, target = _go_list(audiences), _go_list(wanted)
-                status = {"error": f"[invalid bearer token, token audiences {shown} is invalid for the target audiences {target}]"}
+                actual, expected = _go_list(audiences), _go_list(requested_audiences)
+                status = {"error": f"[invalid bearer token, token audiences {actual} is invalid for the target audiences {expected}]"}
         else:
             status = {"error": "invalid bearer token"}
         return {**body, "status": status}
 
     def _token_request(self, call: Call, body: Object) -> Object:
-        target, operation = call.target, None
-        if self._server.dynamic.is_on:
+        """Issue a ServiceAccount token. Mutating admission runs before the request is validated, and validating admission after."""
+        target = call.target
+        operation = None
+        if self._server.dynamic.is_on:  # admission webhooks or policies are configured
             spec = {"expirationSeconds": EXPIRATION_SECONDS, **(body.get("spec") or {})}
             operation = operation_of(self._server, call, CREATE, {**body, "metadata": body.get("metadata") or {}, "spec": spec})
-            body = settled(self._server, call, self._server.dynamic.mutate(operation))
+            body = run_admission(self._server, call, self._server.dynamic.mutate(operation))
         account = self._server.get("serviceaccounts", target.namespace, target.name)
         name = (body.get("metadata") or {}).get("name")
         if name and name != target.name:
@@ -119,12 +129,12 @@ class Reviews:
         spec = body.get("spec") or {}
         seconds = spec.get("expirationSeconds", EXPIRATION_SECONDS)
         if seconds < EXPIRATION_SECONDS_MIN:
-            raise _refused(
+            raise _invalid_field(
                 "TokenRequest", AUTHENTICATION, "spec.expirationSeconds", seconds, "may not specify a duration less than 10 minutes"
             )
         if seconds > EXPIRATION_SECONDS_MAX:
             why = "may not specify a duration larger than 2^32 seconds"
-            raise _refused("TokenRequest", AUTHENTICATION, "spec.expirationSeconds", seconds, why)
+            raise _invalid_field("TokenRequest", AUTHENTICATION, "spec.expirationSeconds", seconds, why)
         audiences = spec.get("audiences") or [self._issuer.url]
         reference = spec.get("boundObjectRef")
         bound = self._issuer.bound_object(reference, target.namespace) if reference else None
@@ -135,34 +145,34 @@ class Reviews:
             "uid": account["metadata"]["uid"],
             "creationTimestamp": format_time(now_ns),
         }
-        full = {"audiences": audiences, "expirationSeconds": seconds}
+        result_spec = {"audiences": audiences, "expirationSeconds": seconds}
         if reference:
-            full["boundObjectRef"] = reference
-        found = {"kind": "TokenRequest", "apiVersion": f"{AUTHENTICATION}/v1", "metadata": metadata, "spec": full}
+            result_spec["boundObjectRef"] = reference
+        result = {"kind": "TokenRequest", "apiVersion": f"{AUTHENTICATION}/v1", "metadata": metadata, "spec": result_spec}
         if operation is not None:
-            operation.obj = {**found, "status": {"token": "", "expirationTimestamp": None}}
-            settled(self._server, call, self._server.dynamic.validate(operation))
-        token = "" if call.is_dry else self._issuer.sign(account, audiences, seconds, bound)
-        return {**found, "status": {"token": token, "expirationTimestamp": format_time(now_ns + seconds * SECOND)}}
+            operation.obj = {**result, "status": {"token": "", "expirationTimestamp": None}}
+            run_admission(self._server, call, self._server.dynamic.validate(operation))
+        token = "" if call.is_dry_run else self._issuer.sign(account, audiences, seconds, bound)
+        return {**result, "status": {"token": token, "expirationTimestamp": format_time(now_ns + seconds * SECOND)}}
 
     # -- authorization --
 
-    def _self_access(self, call: Call, body: Object) -> Object:
+    def _self_access_review(self, call: Call, body: Object) -> Object:
         check_review(body, has_user=False)
         spec = body["spec"]
-        return {**body, "metadata": {}, "status": self._decide(call.user, spec)}
+        return {**body, "metadata": {}, "status": self._access_status(call.user, spec)}
 
-    def _subject_access(self, call: Call, body: Object) -> Object:
+    def _subject_access_review(self, call: Call, body: Object) -> Object:
         check_review(body, has_user=True)
         spec = body["spec"]
-        return {**body, "metadata": {}, "status": self._decide(_user_of(spec), spec)}
+        return {**body, "metadata": {}, "status": self._access_status(_user_of(spec), spec)}
 
-    def _local_access(self, call: Call, body: Object) -> Object:
+    def _local_access_review(self, call: Call, body: Object) -> Object:
         check_review(body, has_user=True, namespace=call.target.namespace)
         spec = body["spec"]
-        return {**body, "metadata": {"namespace": call.target.namespace}, "status": self._decide(_user_of(spec), spec)}
+        return {**body, "metadata": {"namespace": call.target.namespace}, "status": self._access_status(_user_of(spec), spec)}
 
-    def _decide(self, user: User, spec: Object) -> Object:
+    def _access_status(self, user: User, spec: Object) -> Object:
         decision = self._authorizer.decide(user, _attributes_of(spec))
         status: Object = {"allowed": decision.allowed}
         if decision.reason:
@@ -171,7 +181,7 @@ class Reviews:
             status["evaluationError"] = decision.error
         return status
 
-    def _rules(self, call: Call, body: Object) -> Object:
+    def _rules_review(self, call: Call, body: Object) -> Object:
         namespace = (body.get("spec") or {}).get("namespace", "")
         if not namespace:
             raise bad_request("no namespace on request")
@@ -189,7 +199,7 @@ def _go_list(values: Any) -> str:
     return "[" + " ".join(f'"{value}"' for value in values) + "]"
 
 
-def _refused(kind: str, group: str, path: str, value: Any, why: str) -> Exception:
+def _invalid_field(kind: str, group: str, path: str, value: Any, why: str) -> Exception:
     return invalid(kind, "", [field.invalid(path, value, why)], group)
 
 

@@ -1,6 +1,6 @@
-"""The server's CA, as used by the CertificateSigningRequest controllers.
+"""Sign certificates with the server's CA, for the CertificateSigningRequest (CSR) controllers of ``kubesim serve``.
 
-The server accepts the certificates that it signs.
+The API server trusts the same CA, so the client certificates that are issued here can be used to authenticate.
 
 Upstream: pkg/controller/certificates/authority (policies.go: PermissiveSigningPolicy).
 """
@@ -21,12 +21,13 @@ from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac
 from kubesim.server.apiserver.auth.users import User
 from kubesim.types import Object
 
-EXTENDED = {
+EXTENDED_KEY_USAGES = {
     "client auth": ExtendedKeyUsageOID.CLIENT_AUTH,
     "server auth": ExtendedKeyUsageOID.SERVER_AUTH,
     "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
 }
-BACKDATE_NS, SHORT_NS = 5 * MINUTE, 8 * HOUR  # certificates shorter than SHORT_NS are not backdated
+BACKDATE_NS = 5 * MINUTE  # validity starts this much in the past, to allow for clock skew
+SHORT_NS = 8 * HOUR  # certificates with a shorter lifetime are not backdated
 
 
 class CertificateAuthority:
@@ -38,42 +39,40 @@ class CertificateAuthority:
         self._authorizer = authorizer
 
     def read(self, request: str) -> Requested:
-        """The subject of a base64-encoded CSR. Raises ValueError if it is malformed."""
-        found = x509.load_pem_x509_csr(b64decode(request))
+        """Return the subject and the alternative names of a base64-encoded CSR. Raises ValueError if it is malformed."""
+        csr = x509.load_pem_x509_csr(b64decode(request))
         names: dict[type[x509.GeneralName], list[str]] = {}
         try:
-            for name in found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value:
+            for name in csr.extensions.get_extension_for_class(x509.SubjectAlternativeName).value:
                 names.setdefault(type(name), []).append(str(name.value))
         except x509.ExtensionNotFound:
             pass
-        common = [str(each.value) for each in found.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-        organizations = [str(each.value) for each in found.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-        kinds = (x509.DNSName, x509.IPAddress, x509.RFC822Name, x509.UniformResourceIdentifier)
-        return Requested(common[0] if common else "", organizations, *(names.get(kind, []) for kind in kinds))
+        common_names = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        organizations = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
+        name_types = (x509.DNSName, x509.IPAddress, x509.RFC822Name, x509.UniformResourceIdentifier)
+        return Requested(common_names[0] if common_names else "", organizations, *(names.get(name_type, []) for name_type in name_types))
 
     def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
         """Issue a base64-encoded certificate that expires no later than the CA."""
-        found = x509.load_pem_x509_csr(b64decode(request))
+        csr = x509.load_pem_x509_csr(b64decode(request))
         start_ns = now_ns - (BACKDATE_NS if duration_ns >= SHORT_NS else 0)
-        end = min(_moment(start_ns + duration_ns), self._certificate.not_valid_after_utc)
-        builder = (
-            x509.CertificateBuilder().subject_name(found.subject).issuer_name(self._certificate.subject).public_key(found.public_key())
-        )
-        builder = builder.serial_number(x509.random_serial_number()).not_valid_before(_moment(start_ns)).not_valid_after(end)
-        usage = {
+        end = min(_to_datetime(start_ns + duration_ns), self._certificate.not_valid_after_utc)
+        builder = x509.CertificateBuilder().subject_name(csr.subject).issuer_name(self._certificate.subject).public_key(csr.public_key())
+        builder = builder.serial_number(x509.random_serial_number()).not_valid_before(_to_datetime(start_ns)).not_valid_after(end)
+        usage_names = {  # argument of x509.KeyUsage -> its name in a CSR's spec.usages
             "digital_signature": "digital signature",
             "key_encipherment": "key encipherment",
             "content_commitment": "content commitment",
         }
-        others = ("data_encipherment", "key_agreement", "key_cert_sign", "crl_sign", "encipher_only", "decipher_only")
-        flags = {name: text in usages for name, text in usage.items()} | dict.fromkeys(others, False)
+        unsupported_usages = ("data_encipherment", "key_agreement", "key_cert_sign", "crl_sign", "encipher_only", "decipher_only")
+        flags = {name: text in usages for name, text in usage_names.items()} | dict.fromkeys(unsupported_usages, False)
         if any(flags.values()):
             builder = builder.add_extension(x509.KeyUsage(**flags), critical=True)
-        extended = [EXTENDED[each] for each in usages if each in EXTENDED]
+        extended = [EXTENDED_KEY_USAGES[each] for each in usages if each in EXTENDED_KEY_USAGES]
         if extended:
             builder = builder.add_extension(x509.ExtendedKeyUsage(extended), critical=False)
         builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        for extension in found.extensions:
+        for extension in csr.extensions:
             if isinstance(extension.value, x509.SubjectAlternativeName):
                 builder = builder.add_extension(extension.value, critical=extension.critical)
         signed = builder.sign(self._key, hashes.SHA256())
@@ -86,9 +85,9 @@ class CertificateAuthority:
     def allows(self, spec: Object, subresource: str) -> bool:
         """Whether the requester of a CSR may create this subresource of certificatesigningrequests."""
         user = User(spec.get("username", ""), tuple(spec.get("groups") or ()), spec.get("uid", ""))
-        asked = Attributes("create", group="certificates.k8s.io", resource="certificatesigningrequests", subresource=subresource)
-        return self._authorizer.decide(user, asked).allowed
+        attributes = Attributes("create", group="certificates.k8s.io", resource="certificatesigningrequests", subresource=subresource)
+        return self._authorizer.decide(user, attributes).allowed
 
 
-def _moment(time_ns: int) -> datetime:
+def _to_datetime(time_ns: int) -> datetime:
     return datetime.fromtimestamp(0, UTC) + timedelta(seconds=time_ns // SECOND)

@@ -16,17 +16,18 @@ from kubesim.server.apiserver.auth.certificates import write_private
 from kubesim.types import Object
 
 KEY_BITS = 2048
-CURVES = {"secp256r1": "ES256", "secp384r1": "ES384", "secp521r1": "ES512"}
+ALGORITHM_BY_CURVE = {"secp256r1": "ES256", "secp384r1": "ES384", "secp521r1": "ES512"}
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
-_BLOCK = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----", re.DOTALL)
+_PEM_BLOCK = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----", re.DOTALL)
 
 
 class TokenKeys:
-    """One signing key, and the public keys that are accepted.
+    """One signing key, and the public keys that verify tokens.
 
     Args:
-        path: The file of the signing key. If there is none, an RSA key is generated at the first use and stored there.
+        path: The file of the signing key. If it does not exist, an RSA key is generated on first use and stored there. With None, the
+            generated key is kept only in memory.
         accepted: Further public keys that verify tokens.
     """
 
@@ -68,29 +69,29 @@ def read_public_keys(path: Path) -> tuple[PublicKey, ...]:
 
 
 def _read_keys(path: Path) -> list[PrivateKey | PublicKey]:
-    keys = (_parse(block[1], block[0]) for block in _BLOCK.finditer(path.read_bytes()))
+    keys = (_parse_block(block[1], block[0]) for block in _PEM_BLOCK.finditer(path.read_bytes()))
     usable = [key for key in keys if isinstance(key, PrivateKey | PublicKey)]
-    return [key for key in usable if isinstance(key, rsa.RSAPrivateKey | rsa.RSAPublicKey) or key.curve.name in CURVES]
+    return [key for key in usable if isinstance(key, rsa.RSAPrivateKey | rsa.RSAPublicKey) or key.curve.name in ALGORITHM_BY_CURVE]
 
 
-def _parse(label: bytes, block: bytes) -> object:
+def _parse_block(label: bytes, block: bytes) -> object:
     try:
         if label == b"CERTIFICATE":
             return x509.load_pem_x509_certificate(block).public_key()
         if label.endswith(b"PRIVATE KEY"):
             return serialization.load_pem_private_key(block, None)
         return serialization.load_pem_public_key(block)
-    except (ValueError, TypeError, UnsupportedAlgorithm):  # upstream skips such a block too
+    except (ValueError, TypeError, UnsupportedAlgorithm):  # upstream also skips a block that it cannot parse
         return None
 
 
 def algorithm(key: PublicKey) -> str:
     """The name of a key's signature algorithm in a token."""
-    return "RS256" if isinstance(key, rsa.RSAPublicKey) else CURVES[key.curve.name]
+    return "RS256" if isinstance(key, rsa.RSAPublicKey) else ALGORITHM_BY_CURVE[key.curve.name]
 
 
 def key_id(key: PublicKey) -> str:
-    """The ``kid`` of a key."""
+    """Return the id (``kid``) of a key, which is the hash of its DER encoding."""
     encoded = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return base64url_encode(hashlib.sha256(encoded).digest()).decode()
 

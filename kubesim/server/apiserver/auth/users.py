@@ -1,4 +1,4 @@
-"""Authentication by bearer token or client certificate, anonymous requests, and impersonation.
+"""Determine the user of a request to the API server, from a bearer token, a client certificate or impersonation headers.
 
 Upstream: apiserver/pkg/authentication (bearertoken, tokenfile, x509, anonymous, group), serviceaccount and filters/impersonation.
 """
@@ -17,15 +17,15 @@ from kubesim.api.files import read_text
 
 MASTERS, AUTHENTICATED, UNAUTHENTICATED = "system:masters", "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
-CREDENTIAL = "authentication.kubernetes.io/credential-id"
+CREDENTIAL_ID_KEY = "authentication.kubernetes.io/credential-id"
 FINGERPRINT = "sha256"  # key of the fingerprint in the peer certificate dict
 SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
-EXTRA_SPACE = "the provided Authorization header contains extra space before the bearer token, and is ignored"
+EXTRA_SPACE_WARNING = "the provided Authorization header contains extra space before the bearer token, and is ignored"
 
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user and its groups. Those of an authenticated user include system:authenticated."""
+    """A user's identity. The groups of an authenticated user include system:authenticated."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -34,7 +34,7 @@ class User:
 
     @property
     def info(self) -> dict[str, object]:
-        """The UserInfo of reviews."""
+        """This user as a UserInfo object, as it appears in reviews and audit events."""
         info: dict[str, object] = {"username": self.name}
         if self.uid:
             info["uid"] = self.uid
@@ -45,18 +45,18 @@ class User:
         return info
 
 
-NOBODY = User(ANONYMOUS, (UNAUTHENTICATED,))
+ANONYMOUS_USER = User(ANONYMOUS, (UNAUTHENTICATED,))
 
 
 def authenticated(user: User) -> User:
-    """The user with the group system:authenticated added."""
+    """Return the user with the group system:authenticated added, unless it has that or system:unauthenticated already."""
     if AUTHENTICATED in user.groups or UNAUTHENTICATED in user.groups:
         return user
     return User(user.name, (*user.groups, AUTHENTICATED), user.uid, user.extra)
 
 
 def unauthorized() -> ApiError:
-    """401."""
+    """Return the 401 error."""
     return ApiError(401, "Unauthorized", "Unauthorized")
 
 
@@ -79,7 +79,7 @@ def read_token_file(path: str | Path) -> dict[str, User]:
 
 
 def certificate_of(tls: Any) -> Mapping[str, object] | None:
-    """A connection's verified client certificate and its fingerprint, or None."""
+    """Return the verified client certificate of an ``ssl.SSLObject``, with its fingerprint added, or None if there is none."""
     raw = tls.getpeercert(binary_form=True) if tls is not None else None
     return {**tls.getpeercert(), FINGERPRINT: sha256(raw).hexdigest()} if raw else None
 
@@ -90,18 +90,24 @@ def user_of_certificate(certificate: Mapping[str, object] | None) -> User | None
         return None
     name, groups = "", []
     subject: Sequence[Sequence[tuple[str, str]]] = certificate.get("subject", ())  # type: ignore[assignment]
-    for relative in subject:
-        for key, value in relative:
+    for relative_name in subject:
+        for key, value in relative_name:
             if key == "commonName":
                 name = value
             elif key == "organizationName":
                 groups.append(value)
-    credential = {CREDENTIAL: (f"X509SHA256={certificate[FINGERPRINT]}",)} if FINGERPRINT in certificate else {}
+    credential = {CREDENTIAL_ID_KEY: (f"X509SHA256={certificate[FINGERPRINT]}",)} if FINGERPRINT in certificate else {}
     return authenticated(User(name, tuple(groups), "", credential)) if name else None
 
 
 class Authenticator:
-    """Authenticates requests. ``tokens`` are static; ``service_account`` verifies signed tokens, returning None for unknown ones."""
+    """Authenticates requests.
+
+    Args:
+        tokens: The users of static bearer tokens.
+        service_account: Returns the user of a ServiceAccount token, or None if the token is invalid.
+        anonymous: Whether requests without credentials are accepted, as system:anonymous.
+    """
 
     def __init__(
         self, tokens: Mapping[str, User], service_account: Callable[[str], User | None] | None = None, anonymous: bool = True
@@ -115,7 +121,7 @@ class Authenticator:
         user = user_of_certificate(certificate)
         if user is not None:
             return user
-        token = self._bearer(authorization, warn)
+        token = self._bearer_token(authorization, warn)
         if token:
             found = self.user_of_token(token)
             if found is None:
@@ -123,7 +129,7 @@ class Authenticator:
             return found
         if not self.anonymous:
             raise unauthorized()
-        return NOBODY
+        return ANONYMOUS_USER
 
     def user_of_token(self, token: str) -> User | None:
         """The user of a bearer token, or None."""
@@ -133,17 +139,17 @@ class Authenticator:
         return found
 
     @staticmethod
-    def _bearer(authorization: str, warn: Callable[[str], object]) -> str:
+    def _bearer_token(authorization: str, warn: Callable[[str], object]) -> str:
         parts = authorization.strip().split(" ")
         if len(parts) < 2 or parts[0].lower() != "bearer":
             return ""
         if not parts[1]:
-            warn(EXTRA_SPACE)
+            warn(EXTRA_SPACE_WARNING)
             return ""
         return parts[1]
 
 
-def impersonated(headers: Sequence[tuple[str, str]]) -> User | None:
+def impersonated_user(headers: Sequence[tuple[str, str]]) -> User | None:
     """The user to impersonate, or None. Header names must be lower case. Raises 400 for groups without a user."""
     name, uid = "", ""
     groups: list[str] = []
@@ -160,7 +166,7 @@ def impersonated(headers: Sequence[tuple[str, str]]) -> User | None:
         elif key.startswith("impersonate-extra-"):
             extra.setdefault(unquote(key.removeprefix("impersonate-extra-").lower()), []).append(value)
     if not name:
-        if groups or extra or uid:
+        if groups or extra or uid:  # upstream's message prints the identity in Go syntax
             shown = ", ".join(f'"{group}"' for group in groups)
             shown_groups = f"[]string{{{shown}}}" if groups else "[]string(nil)"
             shown_extra = ", ".join(f'"{key}":[]string{{{", ".join(map(quote, extra[key]))}}}' for key in sorted(extra))

@@ -1,7 +1,7 @@
-"""The routes of custom resources: each served version of each CRD, which also appears in discovery and OpenAPI.
+"""Add a route to the API server's routing table for each served version of each CRD. Discovery and OpenAPI are built from the routes.
 
-A non-storage version is a view of the stored object. With conversion strategy None only ``apiVersion`` differs; otherwise the CRD's webhook
-converts it.
+Objects are stored in one version. A route for another version has a ``View``, which converts objects to the requested version (``shown``)
+and back (``stored``). With conversion strategy None, only ``apiVersion`` changes; otherwise the CRD's webhook converts them.
 """
 
 from base64 import b64encode
@@ -29,16 +29,16 @@ class CustomRoutes:
     def __init__(self, routes: Routes, resources: CustomResources) -> None:
         self._routes = routes
         self._resources = resources
-        self._added: dict[tuple[str, str, str], tuple[Object, Object]] = {}  # the row of each route, and its definition's spec
+        self._added: dict[tuple[str, str, str], tuple[Object, Object]] = {}  # (group, version, plural) -> (discovery entry, CRD spec)
         resources.observers.append(self.refresh)
         self.refresh()
 
     def refresh(self) -> None:
-        """Add and remove routes and groups. O(definitions)."""
+        """Add, replace and remove routes to match the served CRDs. O(CRDs)."""
         wanted: dict[tuple[str, str, str], tuple[Object, Object]] = {}
         for definition in self._resources.served.values():
             for version in served_versions(definition):
-                row = row_of(definition, version)
+                row = discovery_entry(definition, version)
                 wanted[row["group"], row["version"], row["plural"]] = row, definition["spec"]
         for key, source in self._added.items():
             if wanted.get(key) != source:
@@ -49,18 +49,18 @@ class CustomRoutes:
         self._added = wanted
 
 
-def row_of(definition: Object, version: Object) -> Object:
-    """The discovery entry of one version."""
+def discovery_entry(definition: Object, version: Object) -> Object:
+    """Build the ``Route.row`` for one version of a CRD."""
     spec = definition["spec"]
     names = (definition.get("status") or {}).get("acceptedNames") or spec["names"]
-    given = version.get("subresources") or {}
+    declared = version.get("subresources") or {}
     subresources: Object = {}
-    if given.get("status") is not None:
+    if declared.get("status") is not None:
         subresources["status"] = {"kind": names["kind"], "verbs": SUBRESOURCE_VERBS}
-    if given.get("scale") is not None:
+    if declared.get("scale") is not None:
         subresources["scale"] = {"group": "autoscaling", "version": "v1", "kind": "Scale", "verbs": SUBRESOURCE_VERBS}
-    stored = storage_version(definition)["name"]
-    digest = sha256(f"{spec['group']}/{stored}/{names['kind']}".encode()).digest()[:8]
+    stored_version = storage_version(definition)["name"]
+    digest = sha256(f"{spec['group']}/{stored_version}/{names['kind']}".encode()).digest()[:8]
     row: Object = {
         "group": spec["group"], "version": version["name"], "kind": names["kind"], "plural": names["plural"],
         "singular": names.get("singular") or "", "namespaced": spec["scope"] == "Namespaced", "verbs": VERBS, "subresources": subresources,
@@ -69,61 +69,74 @@ def row_of(definition: Object, version: Object) -> Object:
         "storageVersionHash": b64encode(digest).decode(), "schema": schema_of(version), "definition": definition["metadata"]["name"],
     }  # fmt: skip
     if version.get("deprecated"):
-        row["deprecation"] = version.get("deprecationWarning") or _deprecation(definition, version["name"])
+        row["deprecation"] = version.get("deprecationWarning") or _deprecation_warning(definition, version["name"])
     return row
 
 
-def _deprecation(definition: Object, name: str) -> str:
+def _deprecation_warning(definition: Object, name: str) -> str:
     """The default deprecation warning. It recommends the preferred non-deprecated version, if that ranks higher."""
     group, kind = definition["spec"]["group"], definition["spec"]["names"]["kind"]
-    better = [each["name"] for each in served_versions(definition) if not each.get("deprecated")]
-    use = f"; use {group}/{better[0]} {kind}" if better and version_rank(better[0]) < version_rank(name) else ""
-    return f"{group}/{name} {kind} is deprecated{use}"
+    current_versions = [each["name"] for each in served_versions(definition) if not each.get("deprecated")]
+    advice = ""
+    if current_versions and version_rank(current_versions[0]) < version_rank(name):
+        advice = f"; use {group}/{current_versions[0]} {kind}"
+    return f"{group}/{name} {kind} is deprecated{advice}"
 
 
 def _view_of(resources: CustomResources, row: Object) -> View | None:
-    """The view that serves a non-storage version."""
+    """Return the view for the version of a discovery entry, or None if that is the storage version."""
     definition = resources.served[row["definition"]]
     if storage_version(definition)["name"] == row["version"]:
         return None
     version = next(each for each in definition["spec"]["versions"] if each["name"] == row["version"])
     kind = kind_of(definition, version)
-    stored = kind_of(definition)
+    stored_kind = kind_of(definition)
     paths = [each["jsonPath"].removeprefix(".") for each in version.get("selectableFields") or ()]
-    names = {name: name for name in ("metadata.name", "metadata.namespace", *paths)}
-    if client_of(definition) is not None:
-        return Converted(kind, kind.resource, _as(kind), _as(stored), names, resources=resources, definition=definition)
-    return View(kind, kind.resource, _as(kind), _as(stored), names, is_renamed=True)
+    field_names = {name: name for name in ("metadata.name", "metadata.namespace", *paths)}
+    to_shown, to_stored = _api_version_setter(kind), _api_version_setter(stored_kind)
+    if client_of(definition) is not None:  # the CRD has a conversion webhook
+        return WebhookView(kind, kind.resource, to_shown, to_stored, field_names, resources=resources, definition=definition)
+    return View(kind, kind.resource, to_shown, to_stored, field_names, is_renamed=True)
 
 
 @dataclass(frozen=True, kw_only=True)
-class Converted(View):
-    """A view that converts through a webhook. It is bound to a call, which waits for the webhook's response.
+class WebhookView(View):
+    """A view that converts objects through the CRD's conversion webhook.
 
-    An unbound view knows only the version's name, which is enough for bookmarks. Watch events go through ``converting``.
+    Only the copy that ``for_request`` returns calls the webhook, because a request has to wait for the response. The original just replaces
+    ``apiVersion``, which is enough for bookmarks. Watch events are converted by ``outbound/converting.py``.
     """
 
     resources: CustomResources
     definition: Object
-    _many: Callable[[Sequence[Object], str], list[Object]] | None = None
+    _convert_many: Callable[[Sequence[Object], str], list[Object]] | None = None
 
-    def bound(self, server: ApiServer, call: Call) -> "Converted":
-        """The view of one call."""
+    def for_request(self, server: ApiServer, call: Call) -> "WebhookView":
+        """Return a copy that calls the webhook on behalf of ``call``. Its conversions raise Suspended while they wait."""
 
-        def many(objects: Sequence[Object], api_version: str) -> list[Object]:
+        def convert_many(objects: Sequence[Object], api_version: str) -> list[Object]:
             if not objects:
                 return []
-            found: list[Object] = call.once(server.go_on, self.resources.convert(self.definition, objects, api_version), None)
-            return found
+            converted: list[Object] = call.run_once(server.go_on, self.resources.convert(self.definition, objects, api_version), None)
+            return converted
 
         stored = kind_of(self.definition).api_version
-        return replace(self, _many=many, shown=lambda obj: many([obj], self.kind.api_version)[0], stored=lambda obj: many([obj], stored)[0])
+        return replace(
+            self,
+            _convert_many=convert_many,
+            shown=lambda obj: convert_many([obj], self.kind.api_version)[0],
+            stored=lambda obj: convert_many([obj], stored)[0],
+        )
 
-    def shown_list(self, answer: Object) -> Object:
+    def shown_list(self, stored_list: Object) -> Object:
         """Convert a list of stored objects in one webhook request."""
-        assert self._many is not None
-        return {**answer, "apiVersion": self.kind.api_version, "items": self._many(answer["items"], self.kind.api_version)}
+        assert self._convert_many is not None
+        return {
+            **stored_list,
+            "apiVersion": self.kind.api_version,
+            "items": self._convert_many(stored_list["items"], self.kind.api_version),
+        }
 
 
-def _as(kind: Kind) -> Callable[[Object], Object]:
+def _api_version_setter(kind: Kind) -> Callable[[Object], Object]:
     return lambda obj: {**obj, "apiVersion": kind.api_version}

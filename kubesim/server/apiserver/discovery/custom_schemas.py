@@ -1,4 +1,4 @@
-"""The OpenAPI schemas of custom resources.
+"""Convert the schema in a CRD to the definitions that the API server publishes in its OpenAPI documents.
 
 Upstream: apiextensions-apiserver/pkg/controller/openapi (builder, v2/conversion.go).
 """
@@ -8,41 +8,45 @@ from kubesim.types import Object
 
 REFERENCE = "#/components/schemas/"
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
-DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # has the descriptions of the fields that every object has
-PRESERVE = "x-kubernetes-preserve-unknown-fields"
+DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # the descriptions of apiVersion, kind and metadata are copied from this type
+PRESERVE_UNKNOWN = "x-kubernetes-preserve-unknown-fields"
 NOT_IN_VERSION_2 = ("allOf", "anyOf", "oneOf", "not", "nullable", "default")
 
 
 def custom_schemas(name: str, row: Object, is_version_2: bool = False) -> Object:
-    """The schemas of one served version and of its list, by name."""
-    given = _for_version_2(row["schema"]) if is_version_2 else row["schema"]
-    kind = _typed(given, row, row["kind"], "ObjectMeta")
-    if is_version_2 and given.get(PRESERVE):  # kubectl would refuse every field that is not listed
-        del kind["properties"]
+    """Return the definitions of a custom resource and of its list, keyed by ``name`` and ``name + "List"``.
+
+    ``row`` is the discovery entry of one served version, which includes its schema. ``is_version_2`` selects OpenAPI v2.
+    """
+    source = _for_version_2(row["schema"]) if is_version_2 else row["schema"]
+    object_schema = _with_standard_fields(source, row, row["kind"], "ObjectMeta")
+    if is_version_2 and source.get(PRESERVE_UNKNOWN):  # kubectl would refuse every field that is not listed
+        del object_schema["properties"]
     list_kind = row.get("listKind", f"{row['kind']}List")
     items = {"description": f"List of {row['plural']}.", "type": "array", "items": {"$ref": REFERENCE + name}}
-    listed = {"description": f"{list_kind} is a list of {row['kind']}", "required": ["items"], "properties": {"items": items}}
-    return {name: kind, f"{name}List": _typed(listed, row, list_kind, "ListMeta")}
+    list_schema = {"description": f"{list_kind} is a list of {row['kind']}", "required": ["items"], "properties": {"items": items}}
+    return {name: object_schema, f"{name}List": _with_standard_fields(list_schema, row, list_kind, "ListMeta")}
 
 
-def _typed(given: Object, row: Object, kind: str, metadata: str) -> Object:
+def _with_standard_fields(source: Object, row: Object, kind: str, metadata: str) -> Object:
+    """Add apiVersion, kind and metadata to a schema. ``metadata`` is "ObjectMeta" or "ListMeta"."""
     common: Object = {name: {"description": schema.description(DESCRIBED, name)} for name in ("apiVersion", "kind", "metadata")}
     common["apiVersion"]["type"] = common["kind"]["type"] = "string"
     common["metadata"]["allOf"] = [{"$ref": REFERENCE + META + metadata}]
     types = [{"group": row["group"], "version": row["version"], "kind": kind}]
-    return {**given, "type": "object", "properties": (given.get("properties") or {}) | common, "x-kubernetes-group-version-kind": types}
+    return {**source, "type": "object", "properties": (source.get("properties") or {}) | common, "x-kubernetes-group-version-kind": types}
 
 
-def _for_version_2(given: Object) -> Object:
-    """A schema without what version 2 cannot express, loosened so that client-side validation refuses no valid object."""
-    found = {key: value for key, value in given.items() if key not in NOT_IN_VERSION_2}
-    if given.get("nullable") or given.get(PRESERVE) or given.get("x-kubernetes-embedded-resource"):
-        return {key: value for key, value in found.items() if key not in ("type", "items", "properties")}
+def _for_version_2(source: Object) -> Object:
+    """Remove what OpenAPI v2 cannot express, and loosen the schema so that client-side validation rejects no valid object."""
+    result = {key: value for key, value in source.items() if key not in NOT_IN_VERSION_2}
+    if source.get("nullable") or source.get(PRESERVE_UNKNOWN) or source.get("x-kubernetes-embedded-resource"):
+        return {key: value for key, value in result.items() if key not in ("type", "items", "properties")}
     for key in ("items", "additionalProperties"):
-        if isinstance(given.get(key), dict):
-            found[key] = _for_version_2(given[key])
-    if properties := given.get("properties"):
-        found["properties"] = {name: _for_version_2(each) for name, each in properties.items()}
-        if required := [name for name in found.pop("required", ()) if not properties.get(name, {}).get("nullable")]:
-            found["required"] = required
-    return found
+        if isinstance(source.get(key), dict):
+            result[key] = _for_version_2(source[key])
+    if properties := source.get("properties"):
+        result["properties"] = {name: _for_version_2(each) for name, each in properties.items()}
+        if required := [name for name in result.pop("required", ()) if not properties.get(name, {}).get("nullable")]:
+            result["required"] = required
+    return result

@@ -1,4 +1,6 @@
-"""Build the legacy and aggregated discovery documents from the routes.
+"""Build the discovery documents under /api and /apis from the routing table, which lists every served resource.
+
+Legacy discovery has one document per group and version. Aggregated discovery returns all groups and resources in one response.
 
 Upstream: apiserver/pkg/endpoints/discovery (and its aggregated package).
 """
@@ -21,7 +23,7 @@ def group_list(routes: Routes) -> Object:
 
 
 def group(routes: Routes, name: str) -> Object | None:
-    """The document of one group."""
+    """The document at /apis/GROUP, or None if the group is not served."""
     for found in routes.groups:
         if found["name"] == name:
             return {"kind": "APIGroup", "apiVersion": "v1", **found}
@@ -29,13 +31,13 @@ def group(routes: Routes, name: str) -> Object | None:
 
 
 def resource_list(routes: Routes, group_name: str, version: str) -> Object | None:
-    """The document of one version of a group: its resources and their subresources."""
+    """The document that lists the resources and subresources of a group version, or None if that is not served."""
     found = routes.of_version(group_name, version)
     if not found and not any(
-        known["name"] == group_name and any(each["version"] == version for each in known["versions"]) for known in routes.groups
+        api_group["name"] == group_name and any(each["version"] == version for each in api_group["versions"]) for api_group in routes.groups
     ):
         return None
-    entries = [entry for route in found for entry in _entries(route)]
+    entries = [entry for route in found for entry in _legacy_entries(route)]
     group_version = f"{group_name}/{version}" if group_name else version
     document: Object = {"kind": "APIResourceList"}
     if group_name:
@@ -43,7 +45,7 @@ def resource_list(routes: Routes, group_name: str, version: str) -> Object | Non
     return {**document, "groupVersion": group_version, "resources": entries}
 
 
-def _entries(route: Route) -> list[Object]:
+def _legacy_entries(route: Route) -> list[Object]:
     row = route.row
     entry: Object = {
         "name": route.plural,
@@ -56,43 +58,43 @@ def _entries(route: Route) -> list[Object]:
         if row.get(key):
             entry[key] = row[key]
     entries = [entry]
-    for name, sub in route.subresources.items():
-        types = {key: sub[key] for key in ("group", "version") if sub.get(key)}
+    for name, subresource_entry in route.subresources.items():
+        group_and_version = {key: subresource_entry[key] for key in ("group", "version") if subresource_entry.get(key)}
         entries.append(
             {
                 "name": f"{route.plural}/{name}",
                 "singularName": "",
                 "namespaced": route.namespaced,
-                **types,
-                "kind": sub["kind"],
-                "verbs": sub["verbs"],
+                **group_and_version,
+                "kind": subresource_entry["kind"],
+                "verbs": subresource_entry["verbs"],
             }
         )
     return entries
 
 
 def aggregated(routes: Routes, is_core: bool) -> Object:
-    """Everything below /api or /apis in one document."""
+    """The aggregated discovery document at /api (with ``is_core``) or at /apis."""
     items: list[Object] = []
     if is_core:
-        items.append({"metadata": {}, "versions": [_version(routes, "", "v1")]})
+        items.append({"metadata": {}, "versions": [_aggregated_version(routes, "", "v1")]})
     else:
-        for known in routes.groups:
-            versions = [_version(routes, known["name"], each["version"]) for each in known["versions"]]
-            items.append({"metadata": {"name": known["name"]}, "versions": versions})
+        for api_group in routes.groups:
+            versions = [_aggregated_version(routes, api_group["name"], each["version"]) for each in api_group["versions"]]
+            items.append({"metadata": {"name": api_group["name"]}, "versions": versions})
     return {"kind": "APIGroupDiscoveryList", "apiVersion": DISCOVERY_VERSION, "metadata": {}, "items": items}
 
 
-def _version(routes: Routes, group_name: str, version: str) -> Object:
+def _aggregated_version(routes: Routes, group_name: str, version: str) -> Object:
     backend = routes.backends.get((group_name, version))
-    if backend is not None:
-        found = _served_elsewhere(backend.resources) if backend.is_available else []
+    if backend is not None:  # an aggregated API server serves this version
+        found = _backend_resources(backend.resources) if backend.is_available else []
         return {"version": version, **({"resources": found} if found else {}), "freshness": "Current" if found else "Stale"}
-    resources = [_resource(route) for route in routes.of_version(group_name, version)]
+    resources = [_aggregated_resource(route) for route in routes.of_version(group_name, version)]
     return {"version": version, "resources": resources, "freshness": "Current"}
 
 
-def _resource(route: Route) -> Object:
+def _aggregated_resource(route: Route) -> Object:
     row = route.row
     entry: Object = {
         "resource": route.plural,
@@ -105,19 +107,23 @@ def _resource(route: Route) -> Object:
         if row.get(key):
             entry[key] = row[key]
     if route.subresources:
-        inherited = (route.group, route.version) if "definition" in row else ("", "")
+        default_group, default_version = (route.group, route.version) if route.is_custom else ("", "")
         entry["subresources"] = [
             {
                 "subresource": name,
-                "responseKind": _response_kind(sub["kind"], sub.get("group", inherited[0]), sub.get("version", inherited[1])),
-                "verbs": sub["verbs"],
+                "responseKind": _response_kind(
+                    subresource_entry["kind"],
+                    subresource_entry.get("group", default_group),
+                    subresource_entry.get("version", default_version),
+                ),
+                "verbs": subresource_entry["verbs"],
             }
-            for name, sub in route.subresources.items()
+            for name, subresource_entry in route.subresources.items()
         ]
     return entry
 
 
-def _served_elsewhere(entries: list[Object] | None) -> list[Object]:
+def _backend_resources(entries: list[Object] | None) -> list[Object]:
     """Convert a backend's APIResourceList to aggregated discovery entries, nesting subresources under their resource."""
     found: dict[str, Object] = {}
     for entry in sorted(entries or (), key=lambda entry: "/" in entry["name"]):
@@ -132,8 +138,8 @@ def _served_elsewhere(entries: list[Object] | None) -> list[Object]:
         # A subresource without a parent gets an empty one, because clients require it.
         parent = found.setdefault(plural, {"resource": plural, "responseKind": _response_kind("", "", ""), "scope": scope,
                                            "singularResource": "", "verbs": []})  # fmt: skip
-        below = {"subresource": subresource, "responseKind": kind, "verbs": entry.get("verbs") or []}
-        parent.setdefault("subresources", []).append(below)
+        child = {"subresource": subresource, "responseKind": kind, "verbs": entry.get("verbs") or []}
+        parent.setdefault("subresources", []).append(child)
     return list(found.values())
 
 
@@ -142,14 +148,14 @@ def _response_kind(kind: str, group_name: str, version: str) -> Object:
 
 
 def root_paths(routes: Routes, health_checks: dict[str, tuple[str, ...]]) -> list[str]:
-    """The paths that / lists, sorted."""
+    """Return the sorted paths for the index at /. ``health_checks`` maps each health endpoint to the names of its checks."""
     paths = {
         "/.well-known/openid-configuration", "/api", "/api/v1", "/apis", "/apis/", "/flagz", "/healthz", "/livez", "/metrics",
         "/metrics/slis", "/openapi/v2", "/openapi/v3", "/openapi/v3/", "/openid/v1/jwks", "/readyz", "/statusz", "/version",
     }  # fmt: skip
-    for known in routes.groups:
-        paths.add(f"/apis/{known['name']}")
-        paths |= {f"/apis/{each['groupVersion']}" for each in known["versions"]}
+    for api_group in routes.groups:
+        paths.add(f"/apis/{api_group['name']}")
+        paths |= {f"/apis/{each['groupVersion']}" for each in api_group["versions"]}
     for prefix, checks in health_checks.items():
         paths |= {f"/{prefix}/{check}" for check in checks}
     return sorted(paths)

@@ -15,16 +15,17 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.types import Object
 
-Version = tuple[str, str]  # group and version
-FIRST = "apiregistration.k8s.io"  # always listed first; it has no APIService
+GroupVersion = tuple[str, str]  # (group, version)
+APIREGISTRATION_GROUP = "apiregistration.k8s.io"  # always listed first; it has no APIService
 GROUP_PRIORITIES = {
     "": 18000, "apps": 17800, "events.k8s.io": 17750, "authentication.k8s.io": 17700, "authorization.k8s.io": 17600,
     "autoscaling": 17500, "batch": 17400, "certificates.k8s.io": 17300, "networking.k8s.io": 17200, "policy": 17100,
     "rbac.authorization.k8s.io": 17000, "storage.k8s.io": 16800, "admissionregistration.k8s.io": 16700, "apiextensions.k8s.io": 16700,
     "scheduling.k8s.io": 16600, "coordination.k8s.io": 16500, "node.k8s.io": 16300, "discovery.k8s.io": 16200,
-    "resource.k8s.io": 16200, "flowcontrol.apiserver.k8s.io": 16100, FIRST: 0,
+    "resource.k8s.io": 16200, "flowcontrol.apiserver.k8s.io": 16100, APIREGISTRATION_GROUP: 0,
 }  # fmt: skip
-VERSION_PRIORITY, VERSION_PRIORITIES = 15, {("", "v1"): 1, ("autoscaling", "v2"): 30, ("events.k8s.io", "v1"): 5}
+DEFAULT_VERSION_PRIORITY = 15
+VERSION_PRIORITIES = {("", "v1"): 1, ("autoscaling", "v2"): 30, ("events.k8s.io", "v1"): 5}
 
 
 class Priority(NamedTuple):
@@ -34,50 +35,50 @@ class Priority(NamedTuple):
     version: int
 
 
-CUSTOM = Priority(1000, 100)
+CUSTOM_RESOURCE_PRIORITY = Priority(1000, 100)
 
 
-def built_in() -> dict[Version, Priority]:
-    """The built-in group versions, including the core group."""
+def built_in() -> dict[GroupVersion, Priority]:
+    """Return the priority of each built-in group version, including the core group."""
     versions = [("", "v1")] + [(row["name"], each["version"]) for row in resource_table()["groups"] for each in row["versions"]]
-    return {key: Priority(GROUP_PRIORITIES[key[0]], VERSION_PRIORITIES.get(key, VERSION_PRIORITY)) for key in versions}
+    return {key: Priority(GROUP_PRIORITIES[key[0]], VERSION_PRIORITIES.get(key, DEFAULT_VERSION_PRIORITY)) for key in versions}
 
 
-def custom(server: ApiServer) -> dict[Version, Priority]:
-    """The versions of the custom resources that are served."""
+def custom_versions(server: ApiServer) -> dict[GroupVersion, Priority]:
+    """Return the priority of each group version that a CRD serves."""
     definitions = server.custom_resources.served.values()
-    return {(each["spec"]["group"], version["name"]): CUSTOM for each in definitions for version in served_versions(each)}
+    return {(each["spec"]["group"], version["name"]): CUSTOM_RESOURCE_PRIORITY for each in definitions for version in served_versions(each)}
 
 
-def listed(versions: Mapping[Version, Priority]) -> list[Object]:
-    """The groups as discovery lists them."""
-    heights: dict[str, int] = {}
-    own: dict[str, list[tuple[Any, ...]]] = {}
+def sorted_groups(versions: Mapping[GroupVersion, Priority]) -> list[Object]:
+    """Build the entries of the APIGroupList, with groups and versions in order of priority."""
+    group_priority: dict[str, int] = {}
+    version_sort_keys: dict[str, list[tuple[Any, ...]]] = {}
     for (group, version), priority in versions.items():
-        heights[group] = max(heights.get(group, 0), priority.group)
-        own.setdefault(group, []).append((-priority.version, version_rank(version), version))
-    found = []
-    for name in sorted(heights, key=lambda name: (name != FIRST, -heights[name], name)):
-        ranked = [{"groupVersion": f"{name}/{version}", "version": version} for _, _, version in sorted(own[name])]
-        found.append({"name": name, "versions": ranked, "preferredVersion": ranked[0]})
-    return found
+        group_priority[group] = max(group_priority.get(group, 0), priority.group)
+        version_sort_keys.setdefault(group, []).append((-priority.version, version_rank(version), version))
+    groups = []
+    for name in sorted(group_priority, key=lambda name: (name != APIREGISTRATION_GROUP, -group_priority[name], name)):
+        ranked = [{"groupVersion": f"{name}/{version}", "version": version} for _, _, version in sorted(version_sort_keys[name])]
+        groups.append({"name": name, "versions": ranked, "preferredVersion": ranked[0]})
+    return groups
 
 
 class Groups:
-    """Keeps the routes' group list in sync with the served APIs."""
+    """Keeps ``Routes.groups`` and ``Routes.backends`` (the aggregated API servers) in sync with the CRDs and APIServices."""
 
     def __init__(self, routes: Routes, server: ApiServer) -> None:
         self._routes = routes
         self._server = server
-        self._last: Any = None
+        self._last_inputs: Any = None
         server.custom_resources.observers.append(self.refresh)
         server.api_services.observers.append(self.refresh)
         self.refresh()
 
     def refresh(self) -> None:
-        """Order the groups anew if something has changed. O(versions)."""
+        """Rebuild the group list if a CRD or an APIService has changed it. O(versions)."""
         services = self._server.api_services
-        versions = built_in() | custom(self._server)
+        versions = built_in() | custom_versions(self._server)
         for service in services.known.values():
             spec = service["spec"]
             key = spec.get("group") or "", spec["version"]
@@ -85,8 +86,8 @@ class Groups:
                 versions[key] = Priority(spec["groupPriorityMinimum"], spec["versionPriority"])
         del versions["", "v1"]  # listed at /api instead
         backends = {key: (backend.is_available, backend.resources) for key, backend in services.backends.items()}
-        if (versions, backends) != self._last:
-            self._last = versions, backends
-            self._routes.groups = listed(versions)
+        if (versions, backends) != self._last_inputs:
+            self._last_inputs = versions, backends
+            self._routes.groups = sorted_groups(versions)
             self._routes.backends = dict(services.backends)
             self._routes.generation += 1

@@ -1,7 +1,9 @@
-"""OpenAPI v3 (per group version) and v2 (one document), built from the routes, the schema data and upstream's descriptions.
+"""Serve /openapi/v3 (one document per group version) and /openapi/v2 (a single document).
 
-kubectl uses the ``fieldValidation`` parameter of each PATCH operation and the merge keys; ``kubectl explain`` uses the rest. Documents are
-built on first request, and a hash identifies their content.
+The paths come from the routing table, and the schemas from ``kubesim.api.schema`` and the CRDs. Documents are built on first request and
+cached. kubectl uses the ``fieldValidation`` parameter of each PATCH operation and the merge keys; ``kubectl explain`` uses the rest.
+
+The functions that build paths add the name of each definition that they reference to the set ``referenced``.
 
 Upstream: kube-openapi (builder3, handler3).
 """
@@ -14,9 +16,9 @@ import orjson
 from kubesim.api import schema
 from kubesim.api.enums import values_of
 from kubesim.api.schema import Definition, Field, definition
-from kubesim.server.apiserver.answers import TEXT, Answer
+from kubesim.server.apiserver.answers import TEXT, Response
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.discovery.aggregated_openapi import NOTHING, Described, merged
+from kubesim.server.apiserver.discovery.aggregated_openapi import NO_DOCUMENTS, BackendDocuments, merge_v2_documents
 from kubesim.server.apiserver.discovery.custom_schemas import META, REFERENCE, custom_schemas
 from kubesim.server.apiserver.discovery.openapi_protobuf import version_2_protobuf
 from kubesim.server.apiserver.discovery.routes import Route, Routes
@@ -25,10 +27,10 @@ from kubesim.types import Object
 from kubesim.version import VERSION
 
 QUANTITY, INT_OR_STRING = "io.k8s.apimachinery.pkg.api.resource.Quantity", "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
-KUBERNETES = "v1.36.2"
+KUBERNETES_VERSION = "v1.36.2"
 VERSION_2_PROTOBUF = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
-VERSION_2_ANSWERED = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
-SCALARS: dict[str, Object] = {
+VERSION_2_CONTENT_TYPE = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
+SCALARS: dict[str, Object] = {  # keyed by the type codes of ``kubesim.api.schema``
     "s": {"type": "string"},
     "y": {"type": "string", "format": "byte"},
     "t": {"type": "string", "format": "date-time"},
@@ -40,7 +42,7 @@ SCALARS: dict[str, Object] = {
     "o": {"type": "object"},
     "*": {},
 }
-OWN: dict[str, Object] = {
+UNION_SCHEMAS: dict[str, Object] = {
     QUANTITY: {"oneOf": [{"type": "string"}, {"type": "number"}]},
     INT_OR_STRING: {"format": "int-or-string", "oneOf": [{"type": "integer"}, {"type": "string"}]},
 }
@@ -49,9 +51,9 @@ PATCH_TYPES = (
 )  # fmt: skip
 
 
-def _parameter(name: str, type_: str, place: str = "query") -> Object:
-    found: Object = {"name": name, "in": place, "schema": {"type": type_}}
-    if place == "path":
+def _parameter(name: str, type_: str, location: str = "query") -> Object:
+    found: Object = {"name": name, "in": location, "schema": {"type": type_}}
+    if location == "path":
         found["required"] = True
     return found
 
@@ -75,51 +77,51 @@ class OpenApi:
 
     def __init__(self, routes: Routes) -> None:
         self._routes = routes
-        self._remembered: dict[tuple[int, str], bytes] = {}
-        self._others = NOTHING
+        self._cache: dict[tuple[int, str], bytes] = {}  # keyed by (version of the routing table, document name)
+        self._backend_documents = NO_DOCUMENTS
 
-    def add(self, others: Described) -> None:
+    def add(self, documents: BackendDocuments) -> None:
         """Merge in the documents of aggregated API servers."""
-        if others != self._others:
-            self._others = others
-            self._remembered.clear()
+        if documents != self._backend_documents:
+            self._backend_documents = documents
+            self._cache.clear()
 
-    def answer(self, call: Call, parts: list[str]) -> Answer | None:
-        """The response for a path, or None if it is not served. Raises ApiError 406."""
+    def respond(self, call: Call, parts: list[str]) -> Response | None:
+        """Return the response for the path segments after /openapi, or None if they are not served. Raises ApiError 406."""
         accept = call.headers.get("accept", "")
         if parts == ["v2"]:
-            form = negotiate(accept, (JSON, VERSION_2_PROTOBUF), ())
-            if form is None:
+            fmt = negotiate(accept, (JSON, VERSION_2_PROTOBUF), ())
+            if fmt is None:
                 raise not_acceptable((JSON,))
-            if form.media == JSON:
-                return Answer(200, self._document("v2", lambda: orjson.dumps(self._version_2())))
-            return Answer(200, self._document("v2.pb", lambda: version_2_protobuf(self._version_2())), VERSION_2_ANSWERED)
+            if fmt.media == JSON:
+                return Response(200, self._cached_document("v2", lambda: orjson.dumps(self._version_2())))
+            return Response(200, self._cached_document("v2.pb", lambda: version_2_protobuf(self._version_2())), VERSION_2_CONTENT_TYPE)
         if parts[:1] != ["v3"]:
             return None
         path = "/".join(parts[1:])
         if not path:
-            return Answer(200, self._document("index", lambda: orjson.dumps(self._index())), TEXT)
+            return Response(200, self._cached_document("index", lambda: orjson.dumps(self._index())), TEXT)
         if path not in self._paths():
             return None
-        form = negotiate(accept, (JSON, "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"), ())
-        if form is None or form.media == PROTOBUF:
+        fmt = negotiate(accept, (JSON, "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"), ())
+        if fmt is None or fmt.media == PROTOBUF:
             raise not_acceptable(OFFERED[:1])
         headers = (("Cache-Control", "public, immutable"),) if "hash" in call.query else ()
-        return Answer(200, self._document(path, lambda: orjson.dumps(self._version_3(path))), JSON, headers)
+        return Response(200, self._cached_document(path, lambda: orjson.dumps(self._version_3(path))), JSON, headers)
 
-    def _document(self, name: str, make: Callable[[], bytes]) -> bytes:
+    def _cached_document(self, name: str, make: Callable[[], bytes]) -> bytes:
         key = (self._routes.generation, name)
-        found = self._remembered.get(key)
+        found = self._cache.get(key)
         if found is None:
-            if any(generation != self._routes.generation for generation, _ in self._remembered):
-                self._remembered.clear()
-            found = self._remembered[key] = make()
+            if any(generation != self._routes.generation for generation, _ in self._cache):
+                self._cache.clear()
+            found = self._cache[key] = make()
         return found
 
     # -- version 3 --
 
     def _paths(self) -> dict[str, tuple[str, str]]:
-        """The documents: path -> (group, version); documents of a group as a whole have no version."""
+        """Map the path of each v3 document to its (group, version). The version is "" for a document that lists no resources."""
         paths = {".well-known/openid-configuration": ("", ""), "api": ("", ""), "api/v1": ("", "v1"), "apis": ("", "")}
         paths |= {"openid/v1/jwks": ("", ""), "version": ("", "")}
         for group in self._routes.groups:
@@ -130,61 +132,62 @@ class OpenApi:
         return paths
 
     def _index(self) -> Object:
-        paths = {path: {"serverRelativeURL": url} for path, url in self._others.urls.items()}
+        paths = {path: {"serverRelativeURL": url} for path, url in self._backend_documents.urls.items()}
         for path, (group, version) in self._paths().items():
-            # Clients cache a document for ever under its hash, across servers on one port: it must follow from the content.
+            # Clients cache a document forever by its hash, even if another server later uses the port. So the hash must reflect content.
             rows = [route.row for route in self._routes.of_version(group, version)]
-            label = hashlib.sha512(orjson.dumps([VERSION, path, rows])).hexdigest().upper()
-            paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={label}"}
+            content_hash = hashlib.sha512(orjson.dumps([VERSION, path, rows])).hexdigest().upper()
+            paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={content_hash}"}
         return {"paths": dict(sorted(paths.items()))}
 
     def _version_3(self, path: str) -> Object:
         group, version = self._paths()[path]
-        names: set[str] = set()
-        found: Object = {}
+        referenced: set[str] = set()
+        paths: Object = {}
         if version:
             for route in self._routes.of_version(group, version):
-                _add_route(found, route, names, path)
+                _add_route(paths, route, referenced, path)
         else:
-            answer = {"200": {"description": "OK"}}
-            found[f"/{path}/" if path.startswith("api") else f"/{path}"] = {"get": {"responses": answer}}
-        document = {"openapi": "3.0.0", "info": {"title": "Kubernetes", "version": KUBERNETES}, "paths": found}
-        return {**document, "components": {"schemas": self._schemas(names, self._routes.of_version(group, version), False)}}
+            responses = {"200": {"description": "OK"}}
+            paths[f"/{path}/" if path.startswith("api") else f"/{path}"] = {"get": {"responses": responses}}
+        document = {"openapi": "3.0.0", "info": {"title": "Kubernetes", "version": KUBERNETES_VERSION}, "paths": paths}
+        return {**document, "components": {"schemas": self._schemas(referenced, self._routes.of_version(group, version), False)}}
 
-    def _schemas(self, names: set[str], routes: Iterable[Route], is_version_2: bool) -> Object:
+    def _schemas(self, referenced: set[str], routes: Iterable[Route], is_version_2: bool) -> Object:
         custom: Object = {}
-        for route in filter(is_custom, routes):
-            custom |= custom_schemas(schema_of(route.group, route.version, route.kind, True), route.row, is_version_2)
-        return schemas(names | {f"{META}ObjectMeta", f"{META}ListMeta"} if custom else names, self._routes) | custom
+        for route in routes:
+            if route.is_custom:
+                custom |= custom_schemas(schema_of(route.group, route.version, route.kind, True), route.row, is_version_2)
+        return schemas(referenced | {f"{META}ObjectMeta", f"{META}ListMeta"} if custom else referenced, self._routes) | custom
 
     # -- version 2 --
 
     def _version_2(self) -> Object:
-        names: set[str] = set()
-        found: Object = {}
+        referenced: set[str] = set()
+        v3_paths: Object = {}
         for route in self._routes.all():
             path = f"apis/{route.group}/{route.version}" if route.group else f"api/{route.version}"
-            _add_route(found, route, names, path)
-        text = orjson.dumps(self._schemas(names, self._routes.all(), True)).replace(REFERENCE.encode(), b"#/definitions/")
-        paths = {path: {method: _operation_2(operation) for method, operation in item.items() if method != "parameters"}
-                 for path, item in found.items()}  # fmt: skip
-        own = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": KUBERNETES}, "paths": paths,
-               "definitions": {name: _schema_2(found) for name, found in orjson.loads(text).items()}}  # fmt: skip
-        return merged(own, self._others.specs)
+            _add_route(v3_paths, route, referenced, path)
+        text = orjson.dumps(self._schemas(referenced, self._routes.all(), True)).replace(REFERENCE.encode(), b"#/definitions/")
+        paths = {path: {method: _to_v2_operation(operation) for method, operation in item.items() if method != "parameters"}
+                 for path, item in v3_paths.items()}  # fmt: skip
+        document = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": KUBERNETES_VERSION}, "paths": paths,
+                    "definitions": {name: _to_v2_schema(each) for name, each in orjson.loads(text).items()}}  # fmt: skip
+        return merge_v2_documents(document, self._backend_documents.specs)
 
 
-def _schema_2(found: Object) -> Object:
+def _to_v2_schema(source: Object) -> Object:
     """Convert a definition to OpenAPI v2, where a reference may have a sibling description."""
-    if "oneOf" in found:  # a quantity or an int-or-string
-        return {**{key: value for key, value in found.items() if key != "oneOf"}, "type": "string"}
+    if "oneOf" in source:  # a quantity or an int-or-string
+        return {**{key: value for key, value in source.items() if key != "oneOf"}, "type": "string"}
     properties = {
         name: {**{key: value for key, value in each.items() if key != "allOf"}, **each["allOf"][0]} if "allOf" in each else each
-        for name, each in (found.get("properties") or {}).items()
+        for name, each in (source.get("properties") or {}).items()
     }
-    return {**found, "properties": properties} if properties else found
+    return {**source, "properties": properties} if properties else source
 
 
-def _operation_2(operation: Object) -> Object:
+def _to_v2_operation(operation: Object) -> Object:
     """Convert an operation from OpenAPI v3 to v2."""
     parameters = [{**{key: value for key, value in each.items() if key != "schema"}, **each["schema"]} for each in operation["parameters"]]
     content = (operation.get("requestBody") or {}).get("content") or {}
@@ -192,9 +195,9 @@ def _operation_2(operation: Object) -> Object:
         reference = orjson.loads(orjson.dumps(body["schema"]).replace(REFERENCE.encode(), b"#/definitions/"))
         parameters.append({"name": "body", "in": "body", "schema": reference})
         break
-    kept = {key: value for key, value in operation.items() if key not in ("parameters", "requestBody", "responses")}
+    other_fields = {key: value for key, value in operation.items() if key not in ("parameters", "requestBody", "responses")}
     return {
-        **kept,
+        **other_fields,
         "parameters": parameters,
         "responses": {"200": {"description": "OK"}},
         **({"consumes": list(content)} if content else {}),
@@ -204,97 +207,107 @@ def _operation_2(operation: Object) -> Object:
 # -- paths --
 
 
-def _add_route(paths: Object, route: Route, names: set[str], prefix: str) -> None:
-    schema_name = schema_of(route.group, route.version, route.kind, is_custom(route))
+def _add_route(paths: Object, route: Route, referenced: set[str], prefix: str) -> None:
+    """Add the operations of a resource and of its subresources to ``paths``. ``prefix`` is like ``apis/apps/v1``."""
+    schema_name = schema_of(route.group, route.version, route.kind, route.is_custom)
     if definition(schema_name) is not None:
-        names.add(schema_name)
+        referenced.add(schema_name)
     base = f"/{prefix}/namespaces/{{namespace}}/{route.plural}" if route.namespaced else f"/{prefix}/{route.plural}"
-    space = [_parameter("namespace", "string", "path")] if route.namespaced else []
-    named = [*space, _parameter("name", "string", "path")]
+    namespace_parameters = [_parameter("namespace", "string", "path")] if route.namespaced else []
+    item_parameters = [*namespace_parameters, _parameter("name", "string", "path")]
     collection, item = {}, {}
     if "list" in route.verbs:
-        collection["get"] = _operation(route, "list", space + LIST_PARAMETERS, f"{schema_name}List", names)
+        collection["get"] = _operation(route, "list", namespace_parameters + LIST_PARAMETERS, f"{schema_name}List", referenced)
     if "create" in route.verbs:
-        collection["post"] = _operation(route, "post", space + WRITE_PARAMETERS, schema_name, names, schema_name)
+        collection["post"] = _operation(route, "post", namespace_parameters + WRITE_PARAMETERS, schema_name, referenced, schema_name)
     if "deletecollection" in route.verbs:
         collection["delete"] = _operation(
-            route, "deletecollection", space + LIST_PARAMETERS[:6] + DELETE_PARAMETERS, f"{META}Status", names, f"{META}DeleteOptions"
+            route,
+            "deletecollection",
+            namespace_parameters + LIST_PARAMETERS[:6] + DELETE_PARAMETERS,
+            f"{META}Status",
+            referenced,
+            f"{META}DeleteOptions",
         )
     if "get" in route.verbs:
-        item["get"] = _operation(route, "get", named, schema_name, names)
+        item["get"] = _operation(route, "get", item_parameters, schema_name, referenced)
     if "update" in route.verbs:
-        item["put"] = _operation(route, "put", named + WRITE_PARAMETERS, schema_name, names, schema_name)
+        item["put"] = _operation(route, "put", item_parameters + WRITE_PARAMETERS, schema_name, referenced, schema_name)
     if "patch" in route.verbs:
-        item["patch"] = _patch(route, named, schema_name, names)
+        item["patch"] = _patch_operation(route, item_parameters, schema_name, referenced)
     if "delete" in route.verbs:
-        item["delete"] = _operation(route, "delete", named + DELETE_PARAMETERS, f"{META}Status", names, f"{META}DeleteOptions")
+        item["delete"] = _operation(
+            route, "delete", item_parameters + DELETE_PARAMETERS, f"{META}Status", referenced, f"{META}DeleteOptions"
+        )
     if collection:
         paths[base] = collection
         if route.namespaced and "list" in route.verbs:
-            paths[f"/{prefix}/{route.plural}"] = {"get": _operation(route, "list", LIST_PARAMETERS, f"{schema_name}List", names)}
+            paths[f"/{prefix}/{route.plural}"] = {"get": _operation(route, "list", LIST_PARAMETERS, f"{schema_name}List", referenced)}
     if item:
         paths[f"{base}/{{name}}"] = item
-    for name, sub in route.subresources.items():
-        kind = schema_of(
-            sub.get("group", route.group), sub.get("version", route.version), sub["kind"], is_custom(route) and "group" not in sub
+    for name, subresource in route.subresources.items():
+        subresource_type = schema_of(
+            subresource.get("group", route.group),
+            subresource.get("version", route.version),
+            subresource["kind"],
+            route.is_custom and "group" not in subresource,
         )
-        found = {}
-        if "get" in sub["verbs"]:
-            found["get"] = _operation(route, "get", named, kind, names)
-        if "create" in sub["verbs"]:
-            found["post"] = _operation(route, "post", named + WRITE_PARAMETERS, kind, names, kind)
-        if "update" in sub["verbs"]:
-            found["put"] = _operation(route, "put", named + WRITE_PARAMETERS, kind, names, kind)
-        if "patch" in sub["verbs"]:
-            found["patch"] = _patch(route, named, kind, names)
-        paths[f"{base}/{{name}}/{name}"] = found
+        operations = {}
+        if "get" in subresource["verbs"]:
+            operations["get"] = _operation(route, "get", item_parameters, subresource_type, referenced)
+        if "create" in subresource["verbs"]:
+            operations["post"] = _operation(
+                route, "post", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, subresource_type
+            )
+        if "update" in subresource["verbs"]:
+            operations["put"] = _operation(route, "put", item_parameters + WRITE_PARAMETERS, subresource_type, referenced, subresource_type)
+        if "patch" in subresource["verbs"]:
+            operations["patch"] = _patch_operation(route, item_parameters, subresource_type, referenced)
+        paths[f"{base}/{{name}}/{name}"] = operations
 
 
-def _operation(route: Route, action: str, parameters: list[Object], answer: str, names: set[str], body: str = "") -> Object:
+def _operation(
+    route: Route, action: str, parameters: list[Object], response_type: str, referenced: set[str], body_type: str = ""
+) -> Object:
     status = "201" if action == "post" else "200"
     operation: Object = {
         "tags": [f"{route.group.partition('.')[0] or 'core'}_{route.version}"],
         "parameters": parameters,
-        "responses": {status: {"description": "OK", "content": {JSON: {"schema": _reference(answer, names, is_custom(route))}}}},
+        "responses": {status: {"description": "OK", "content": {JSON: {"schema": _reference(response_type, referenced, route.is_custom)}}}},
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": {"group": route.group, "version": route.version, "kind": route.kind},
     }
-    if body:
-        required = body != f"{META}DeleteOptions"
-        operation["requestBody"] = {"content": {JSON: {"schema": _reference(body, names, is_custom(route))}}, "required": required}
+    if body_type:
+        required = body_type != f"{META}DeleteOptions"
+        operation["requestBody"] = {"content": {JSON: {"schema": _reference(body_type, referenced, route.is_custom)}}, "required": required}
     return operation
 
 
-def _patch(route: Route, named: list[Object], answer: str, names: set[str]) -> Object:
-    parameters = [*named, *WRITE_PARAMETERS, _parameter("force", "boolean")]
-    operation = _operation(route, "patch", parameters, answer, names)
-    # kubectl sends what is offered here: custom resources have no merge keys, so no strategic patch for them.
-    offered = [media for media in PATCH_TYPES if "strategic" not in media or not is_custom(route)]
+def _patch_operation(route: Route, item_parameters: list[Object], response_type: str, referenced: set[str]) -> Object:
+    parameters = [*item_parameters, *WRITE_PARAMETERS, _parameter("force", "boolean")]
+    operation = _operation(route, "patch", parameters, response_type, referenced)
+    # kubectl chooses among the patch types listed here. Custom resources have no merge keys, so they get no strategic merge patch.
+    offered = [media for media in PATCH_TYPES if "strategic" not in media or not route.is_custom]
     content = {media: {"schema": {"type": "array", "items": {"type": "object"}} if "json-patch" in media else {"type": "object"}}
                for media in offered}  # fmt: skip
     operation["requestBody"] = {"content": content, "required": True}
     return operation
 
 
-def is_custom(route: Route) -> bool:
-    """Whether a route is a custom resource's, in whatever group."""
-    return "definition" in route.row
-
-
 def schema_of(group: str, version: str, kind: str, custom: bool = False) -> str:
-    """The name of a kind's definition."""
+    """Return the name of a kind's OpenAPI definition, such as ``io.k8s.api.apps.v1.Deployment``."""
     if custom:
         return f"{'.'.join(reversed(group.split('.')))}.{version}.{kind}"
     if group in ("apiextensions.k8s.io", "apiregistration.k8s.io"):
-        room = "apiextensions-apiserver" if group.startswith("apiext") else "kube-aggregator"
-        return f"io.k8s.{room}.pkg.apis.{group.partition('.')[0]}.{version}.{kind}"
+        component = "apiextensions-apiserver" if group.startswith("apiext") else "kube-aggregator"
+        return f"io.k8s.{component}.pkg.apis.{group.partition('.')[0]}.{version}.{kind}"
     return f"io.k8s.api.{group.partition('.')[0] or 'core'}.{version}.{kind}"
 
 
-def _reference(name: str, names: set[str], custom: bool) -> Object:
+def _reference(name: str, referenced: set[str], custom: bool) -> Object:
     if definition(name) is None:
         return {"$ref": REFERENCE + name} if custom else {"type": "object"}
-    names.add(name)
+    referenced.add(name)
     return {"$ref": REFERENCE + name}
 
 
@@ -302,69 +315,73 @@ def _reference(name: str, names: set[str], custom: bool) -> Object:
 
 
 def schemas(names: set[str], routes: Routes) -> Object:
-    """The schemas of some definitions and of everything that they refer to, in the order of their names."""
+    """Return the schemas of the named definitions and of all definitions that they reference, sorted by name."""
     found: Object = {}
-    waiting = sorted(names)
-    while waiting:
-        name = waiting.pop()
+    pending = sorted(names)
+    while pending:
+        name = pending.pop()
         if name in found:
             continue
-        known = definition(name)
-        used: set[str] = set()
-        found[name] = OWN.get(name) or (_schema(known, used) if known is not None else {"type": "object"})
-        waiting.extend(sorted(used - set(found)))
+        named_type = definition(name)
+        referenced: set[str] = set()
+        found[name] = UNION_SCHEMAS.get(name) or (
+            _definition_schema(named_type, referenced) if named_type is not None else {"type": "object"}
+        )
+        pending.extend(sorted(referenced - set(found)))
     return dict(sorted(found.items()))
 
 
-def _schema(known: Definition, used: set[str]) -> Object:
-    text = schema.description(known.name)
-    shown: Object = {"description": text} if text else {}
-    if not known.fields:
-        return {**shown, **(SCALARS.get(known.code) or {"type": "object"})}
-    shown["type"] = "object"
-    shown["properties"] = {name: _property(known.name, name, at, used) for name, at in known.fields.items()}
-    if known.required:
-        shown["required"] = list(known.required)
-    if known.map_type:
-        shown["x-kubernetes-map-type"] = known.map_type
-    kind = schema.group_version_kind(known.name)
+def _definition_schema(type_definition: Definition, referenced: set[str]) -> Object:
+    text = schema.description(type_definition.name)
+    result: Object = {"description": text} if text else {}
+    if not type_definition.fields:
+        return {**result, **(SCALARS.get(type_definition.code) or {"type": "object"})}
+    result["type"] = "object"
+    result["properties"] = {
+        name: _property(type_definition.name, name, field, referenced) for name, field in type_definition.fields.items()
+    }
+    if type_definition.required:
+        result["required"] = list(type_definition.required)
+    if type_definition.map_type:
+        result["x-kubernetes-map-type"] = type_definition.map_type
+    kind = schema.group_version_kind(type_definition.name)
     if kind is not None:
-        shown["x-kubernetes-group-version-kind"] = [dict(zip(("group", "version", "kind"), kind))]
-    return shown
+        result["x-kubernetes-group-version-kind"] = [dict(zip(("group", "version", "kind"), kind))]
+    return result
 
 
-def _property(owner: str, name: str, at: Field, used: set[str]) -> Object:
+def _property(owner: str, name: str, field: Field, referenced: set[str]) -> Object:
     text = schema.description(owner, name)
-    shown = _type(at, used)
-    if "$ref" in shown:
-        shown = {"allOf": [shown]}
+    result = _field_schema(field, referenced)
+    if "$ref" in result:
+        result = {"allOf": [result]}
     values = values_of(owner, name)
     if values:
-        listed = "\n".join(f' - `"{value}"`' for value in values)
-        text = f"{text}\n\nPossible enum values:\n{listed}"
-        shown["enum"] = list(values)
+        value_lines = "\n".join(f' - `"{value}"`' for value in values)
+        text = f"{text}\n\nPossible enum values:\n{value_lines}"
+        result["enum"] = list(values)
     if text:
-        shown = {"description": text, **shown}
-    if at.list_type:
-        shown["x-kubernetes-list-type"] = at.list_type
-    if at.list_keys:
-        shown["x-kubernetes-list-map-keys"] = list(at.list_keys)
-    if at.map_type:
-        shown["x-kubernetes-map-type"] = at.map_type
-    if at.patch_strategies:
-        shown["x-kubernetes-patch-strategy"] = ",".join(at.patch_strategies)
-    if at.merge_key:
-        shown["x-kubernetes-patch-merge-key"] = at.merge_key
-    return shown
+        result = {"description": text, **result}
+    if field.list_type:
+        result["x-kubernetes-list-type"] = field.list_type
+    if field.list_keys:
+        result["x-kubernetes-list-map-keys"] = list(field.list_keys)
+    if field.map_type:
+        result["x-kubernetes-map-type"] = field.map_type
+    if field.patch_strategies:
+        result["x-kubernetes-patch-strategy"] = ",".join(field.patch_strategies)
+    if field.merge_key:
+        result["x-kubernetes-patch-merge-key"] = field.merge_key
+    return result
 
 
-def _type(at: Field, used: set[str]) -> Object:
-    if at.code in "am":
-        assert at.item is not None
-        inner = _type(at.item, used)
-        return {"type": "array", "items": inner} if at.code == "a" else {"type": "object", "additionalProperties": inner}
-    if at.code in "qx@":
-        name = {"q": QUANTITY, "x": INT_OR_STRING}.get(at.code, at.ref)
-        used.add(name)
+def _field_schema(field: Field, referenced: set[str]) -> Object:
+    if field.code in "am":  # an array or a map
+        assert field.item is not None
+        inner = _field_schema(field.item, referenced)
+        return {"type": "array", "items": inner} if field.code == "a" else {"type": "object", "additionalProperties": inner}
+    if field.code in "qx@":  # a quantity, an int-or-string, or a reference to a definition
+        name = {"q": QUANTITY, "x": INT_OR_STRING}.get(field.code, field.ref)
+        referenced.add(name)
         return {"$ref": REFERENCE + name}
-    return dict(SCALARS.get(at.code, {}))
+    return dict(SCALARS.get(field.code, {}))

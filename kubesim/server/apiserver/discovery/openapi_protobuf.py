@@ -9,6 +9,7 @@ import orjson
 from kubesim.etcd.wire.schema import schema as read_messages
 from kubesim.types import Object, ReadOnlyObject
 
+# Each line is a message: ``Name: field=number type, ...``. A ``*`` marks a repeated field.
 MESSAGES = read_messages("""
 Document: swagger=1 string, info=2 Info, paths=8 Paths, definitions=9 Schemas
 Info: title=1 string, version=2 string
@@ -35,7 +36,7 @@ Any: yaml=2 string
 
 
 def version_2_protobuf(document: ReadOnlyObject) -> bytes:
-    """Encode a gnostic Document message. O(size)."""
+    """Encode an OpenAPI v2 document as gnostic's Document message. O(size)."""
     paths = [{"name": name, "value": _path(item)} for name, item in document["paths"].items()]
     return MESSAGES["Document"].layout.encode({**document, "paths": {"entries": paths}, "definitions": _schemas(document["definitions"])})
 

@@ -1,7 +1,7 @@
-"""The routing table: each served resource by group and version, with its verbs and subresources.
+"""The API server's routing table: each served resource by group and version, with its verbs and subresources.
 
-The table comes from upstream's discovery data. A resource that is not stored under its own name is either a view of a stored one
-(``views.py``) or a review, which is not stored at all.
+The built-in routes come from upstream's discovery data, and ``custom_routes.py`` adds those of CRDs. Most routes name a stored resource.
+The others are another version of a stored resource (a view, see ``kubesim.api.views``), or reviews, which are not stored at all.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,7 +13,7 @@ from kubesim.apiserver.api_services import Backend
 from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.server.apiserver.target import Target
 
-Row = dict[str, Any]
+Row = dict[str, Any]  # a resource's entry in the discovery data: its names, verbs, subresources and so on
 
 
 class Route(NamedTuple):
@@ -28,7 +28,12 @@ class Route(NamedTuple):
     subresources: Mapping[str, Mapping[str, Any]]
     resource: str
     row: Row
-    view: Any = None  # how a custom resource's other versions are shown (``views.View``)
+    view: Any = None  # the ``View`` that converts a custom resource, if this is not its storage version
+
+    @property
+    def is_custom(self) -> bool:
+        """Whether this is the route of a custom resource. Its ``row`` then has the name of the CRD as ``definition``."""
+        return "definition" in self.row
 
     @property
     def api_version(self) -> str:
@@ -37,7 +42,7 @@ class Route(NamedTuple):
 
 
 def route_of(row: Row) -> Route:
-    """The route of a row of the discovery table."""
+    """Build a route from a resource's discovery entry."""
     group, plural = row["group"], row["plural"]
     resource = f"{plural}.{group}" if group else plural
     verbs = frozenset(row["verbs"])
@@ -57,7 +62,7 @@ class Routes:
         self.generation = 0  # changes with any route, to invalidate derived caches
 
     def add(self, route: Route) -> None:
-        """Serve a route, in place of one at the same path."""
+        """Add a route, replacing any other for the same group, version and plural."""
         self._routes[route.group, route.version, route.plural] = route
         self.generation = getattr(self, "generation", 0) + 1
 
@@ -67,21 +72,23 @@ class Routes:
         self.generation += 1
 
     def find(self, group: str, version: str, plural: str) -> Route | None:
-        """The route of a path, or None."""
+        """Return the route of a resource, or None if it is not served."""
         return self._routes.get((group, version, plural))
 
     def has_group(self, group: str) -> bool:
         """Whether a group is served in any version."""
-        return not group or any(known["name"] == group for known in self.groups)
+        return not group or any(api_group["name"] == group for api_group in self.groups)
 
-    def is_page(self, target: Target) -> bool:
+    def is_plain_404(self, target: Target) -> bool:
         """Whether a path gets a plain-text 404: its group has custom resources, but not this version, resource or scope."""
-        if not any(route.group == target.group and "definition" in route.row for route in self._routes.values()):
+        if not any(route.group == target.group and route.is_custom for route in self._routes.values()):
             return False
         route = self._routes.get((target.group, target.version, target.resource))
         if route is None:
             return True
-        return not target.namespace and target.verb not in ("list", "watch") if route.namespaced else bool(target.namespace)
+        if route.namespaced:
+            return not target.namespace and target.verb not in ("list", "watch")
+        return bool(target.namespace)
 
     def of_version(self, group: str, version: str) -> list[Route]:
         """The routes of a group's version, in the table's order."""
@@ -92,13 +99,14 @@ class Routes:
         return self._routes.values()
 
     def resolve(self, target: Target, method: str) -> Route:
-        """The route that serves a target. Raises ApiError 404 for a path that is not there, 405 for a method that it does not know."""
+        """Return the route for a request. Raises ApiError 404 for an unknown path, or 405 for an unsupported method."""
         route = self._routes.get((target.group, target.version, target.resource))
         if route is None or (target.prefix == "api") != (not target.group):
             raise no_such_resource()
-        if "definition" in route.row:
+        if route.is_custom:
             return _resolve_custom(route, target)
-        parts = target.parts
+        parts = target.parts  # the resource, then the name and the subresource if there are any
+        # The deprecated form of a watch has "watch" in its path.
         if target.verb == "watch" and "watch" in target.path.split("/")[2:5] and "watch" not in route.verbs:
             raise no_such_resource()
         if not route.namespaced and target.namespace and route.plural != "namespaces":
@@ -121,12 +129,12 @@ class Routes:
 
     @staticmethod
     def _resolve_subresource(route: Route, target: Target, method: str) -> Route:
-        found = route.subresources.get(target.subresource)
+        subresource = route.subresources.get(target.subresource)
         is_proxy = target.subresource == "proxy"
-        if found is None or (len(target.parts) > 3 and not is_proxy):
+        if subresource is None or (len(target.parts) > 3 and not is_proxy):
             raise no_such_resource()
         verb = {"POST": "create", "GET": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}.get(method)
-        if verb not in found["verbs"]:
+        if verb not in subresource["verbs"]:
             raise no_such_method()
         return route
 

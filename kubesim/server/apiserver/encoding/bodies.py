@@ -1,4 +1,7 @@
-"""Decode request bodies as JSON, YAML or protobuf by Content-Type. ``apiserver.decoding`` then checks them against the schema."""
+"""Decode the body of an HTTP request (``Call``) as JSON, YAML or protobuf, according to its Content-Type.
+
+``kubesim.apiserver.decoding`` does the parsing and checks the result against the schema; this module selects the decoder.
+"""
 
 import re
 
@@ -14,7 +17,7 @@ from kubesim.server.apiserver.encoding.media import JSON, PROTOBUF, YAML, conten
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.types import Object
 
-MICRO_TIMES = {"Lease": (("spec", "acquireTime"), ("spec", "renewTime")), "Event": (("eventTime",), ("series", "lastObservedTime"))}
+MICRO_TIME_FIELDS = {"Lease": (("spec", "acquireTime"), ("spec", "renewTime")), "Event": (("eventTime",), ("series", "lastObservedTime"))}
 PATCH_TYPES = {
     "application/json-patch+json": "json",
     "application/merge-patch+json": "merge",
@@ -22,7 +25,7 @@ PATCH_TYPES = {
     "application/apply-patch+yaml": "apply",
 }
 
-_known = KnownBodies()
+_decode_cache = KnownBodies()
 
 
 def media_of(call: Call) -> str:
@@ -39,10 +42,8 @@ def patch_type(call: Call) -> str:
     found = PATCH_TYPES.get(content_type_of(call.headers.get("content-type", "")))
     if found is None:
         raise unsupported_patch()
-    if found == "strategic" and call.route is not None and "definition" in call.route.row:
-        raise unsupported_body(
-            tuple(media for media, name in PATCH_TYPES.items() if name != "strategic")
-        )  # custom resources have no merge keys
+    if found == "strategic" and call.route is not None and call.route.is_custom:  # custom resources have no merge keys
+        raise unsupported_body(tuple(media for media, name in PATCH_TYPES.items() if name != "strategic"))
     return found
 
 
@@ -53,34 +54,38 @@ def decode_object(call: Call, kind: Kind) -> Object:
         return decoding.decoded(kind, protobuf.decode(call.body, kind.api_version, kind.kind))
     validation = call.query.get("fieldValidation", "")
     if media != JSON or kind.is_custom or kind.verbatim_fields or validation == decoding.IGNORE:
-        text = decoding.JSON if media == JSON else decoding.YAML
-        return decoding.decode_object(kind, call.body, text, validation, call.warn, call.keep)
-    found, key = _known.find(kind.schema, call.body)
-    if found is not None:
-        return found
-    warned = len(call.warnings)
-    obj = decoding.decode_object(kind, call.body, decoding.JSON, validation, call.warn, call.keep)
-    if key is not None and len(call.warnings) == warned and call.decoded is None and isinstance(obj.get("metadata"), dict):
-        _known.remember(key, obj)
+        syntax = decoding.JSON if media == JSON else decoding.YAML
+        return decoding.decode_object(kind, call.body, syntax, validation, call.warn, call.set_decoded)
+    cached, key = _decode_cache.find(kind.schema, call.body)
+    if cached is not None:
+        return cached
+    warning_count = len(call.warnings)
+    obj = decoding.decode_object(kind, call.body, decoding.JSON, validation, call.warn, call.set_decoded)
+    # A cache hit would not repeat the side effects of decoding, so a body that had any is not cached.
+    had_side_effects = len(call.warnings) != warning_count or call.decoded is not None
+    if key is not None and not had_side_effects and isinstance(obj.get("metadata"), dict):
+        _decode_cache.remember(key, obj)
     return obj
 
 
 def check_micro_times(kind: Kind, sent: Object | None, old: Object | None) -> None:
-    """Raise 400 for a MicroTime without exactly six fractional digits, unless it is the stored instant.
+    """Raise 400 if a MicroTime field of ``sent`` does not have exactly six fractional digits, as upstream does.
 
-    Virtual times are often whole seconds, which Python's clients write back without a fraction.
+    A value that equals the one in the stored object ``old`` is accepted anyway. Simulated times are often whole seconds, which Python
+    clients write back without a fraction.
     """
-    for path in () if kind.is_custom else MICRO_TIMES.get(kind.kind, ()):
+    for path in () if kind.is_custom else MICRO_TIME_FIELDS.get(kind.kind, ()):
         text, stored = get_in(sent, *path), get_in(old, *path)
+        # text[19:] is what follows the seconds.
         if text and not re.match(r"\.\d{6}\D", text[19:]) and not (stored and parse_time(stored) == parse_time(text)):
             why = f'parsing time "{text}" as "2006-01-02T15:04:05.000000Z07:00": cannot parse "{text[19:]}" as ".000000"'
             raise bad_request(f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {why}')
 
 
-def decode_part(call: Call, api_version: str, kind: str) -> Object:
-    """Decode the body of a subresource or review request; empty if there is none.
+def decode_subresource_body(call: Call, api_version: str, kind: str) -> Object:
+    """Decode the body of a subresource or review request, or return {} if it has none. Raises ApiError 400 or 415.
 
-    It is checked as ``kind``. If it declares another type, that is kept for the caller to handle. Raises ApiError 400 or 415.
+    The body is checked against the schema of ``kind``. If it declares another apiVersion or kind, those stay in the result for the caller.
     """
     media = media_of(call)
     if not call.body:

@@ -1,4 +1,6 @@
-"""Encode objects as JSON, YAML or protobuf, including the fields that Go always serializes.
+"""Encode the API server's responses as JSON, YAML or protobuf.
+
+kubesim stores objects without their empty fields, but Go serializes some fields even when they are empty. The encoder adds those back.
 
 Stored objects are immutable, so their JSON is cached by UID until the next write. The cached JSON lacks apiVersion and kind, as in a list
 item; they are prepended for a single object.
@@ -18,85 +20,86 @@ from kubesim.server.apiserver.encoding.media import JSON, YAML
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.types import Object
 
-REMEMBERED_MAX = 200_000
+CACHE_ENTRIES_MAX = 200_000
 OPTIONS = orjson.OPT_NON_STR_KEYS
-SORTED = OPTIONS | orjson.OPT_SORT_KEYS  # Go holds custom resources as maps, whose keys it sorts
+SORTED_OPTIONS = OPTIONS | orjson.OPT_SORT_KEYS  # Go holds custom resources as maps, whose keys it sorts
 
 
 class Encoder:
-    """Encodes objects of the kinds of a registry."""
+    """Encodes objects. ``kinds`` maps (apiVersion, kind) to the registered resource, whose schema is needed."""
 
     def __init__(self, kinds: Any) -> None:
-        self._kinds = kinds  # (apiVersion, kind) -> Resource
-        self._remembered: dict[str, tuple[Object, bytes]] = {}
-        self._gone: tuple[Object, bytes] = {}, b""  # the last deleted object, which many watches may send
+        self._kinds = kinds
+        self._json_by_uid: dict[str, tuple[Object, bytes]] = {}  # UID -> (object, its JSON)
+        self._last_deleted: tuple[Object, bytes] = {}, b""  # (object, its JSON), cached because many watches may send it
 
     def schema_of(self, obj: Object) -> str:
-        """The definition of an object's type, or ""."""
+        """Return the name of the schema of an object's type, or "" if it is unknown."""
         key = (obj.get("apiVersion", ""), obj.get("kind", ""))
         resource = self._kinds.get(key)
         return resource.kind.schema if resource is not None else SCHEMAS.get(key, "")
 
-    def completed(self, obj: Object) -> Object:
-        """The object with all always-serialized fields."""
+    def with_empty_fields(self, obj: Object) -> Object:
+        """Return the object with the empty fields that Go always serializes added."""
         schema = self.schema_of(obj)
         return complete(obj, schema) if schema else obj
 
-    def item(self, obj: Object, schema: str) -> bytes:
+    def item_json(self, obj: Object, schema: str) -> bytes:
         """The cached JSON of a stored object as a list item, without apiVersion and kind."""
         metadata = obj["metadata"]
         uid = metadata.get("uid", "")
-        known = self._remembered.get(uid)
-        if known is not None and known[0] is obj:
-            return known[1]
-        text = self._text(obj, schema)
+        cached = self._json_by_uid.get(uid)
+        if cached is not None and cached[0] is obj:  # the same version of the object
+            return cached[1]
+        text = self._encode_item(obj, schema)
         if uid and metadata.get("resourceVersion"):
-            if len(self._remembered) >= REMEMBERED_MAX:
-                self._remembered.clear()
-            self._remembered[uid] = (obj, text)
+            if len(self._json_by_uid) >= CACHE_ENTRIES_MAX:
+                self._json_by_uid.clear()
+            self._json_by_uid[uid] = (obj, text)
         return text
 
-    def _text(self, obj: Object, schema: str) -> bytes:
+    def _encode_item(self, obj: Object, schema: str) -> bytes:
         full = complete(obj, schema) if schema else obj
-        if schema.startswith(CUSTOM):  # it keeps its type, in lists too
-            return orjson.dumps(full, option=SORTED)
+        if schema.startswith(CUSTOM):  # a custom resource keeps its apiVersion and kind, even as a list item
+            return orjson.dumps(full, option=SORTED_OPTIONS)
         return orjson.dumps({key: value for key, value in full.items() if key not in ("kind", "apiVersion")}, option=OPTIONS)
 
-    def forget(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
+    def invalidate(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Invalidate an object's cached JSON. Called for every write."""
-        self._remembered.pop(obj["metadata"].get("uid", ""), None)
+        self._json_by_uid.pop(obj["metadata"].get("uid", ""), None)
 
-    def stored(self, obj: Object, kind: Kind) -> bytes:
+    def stored_json(self, obj: Object, kind: Kind) -> bytes:
         """The JSON of a stored object."""
-        return self._typed(self.item(obj, kind.schema), kind)
+        return self._prepend_type(self.item_json(obj, kind.schema), kind)
 
-    def gone(self, obj: Object, kind: Kind) -> bytes:
+    def deleted_json(self, obj: Object, kind: Kind) -> bytes:
         """The JSON of a deleted object's last state."""
-        if self._gone[0] is not obj:
-            self._gone = obj, self._typed(self._text(obj, kind.schema), kind)
-        return self._gone[1]
+        if self._last_deleted[0] is not obj:
+            self._last_deleted = obj, self._prepend_type(self._encode_item(obj, kind.schema), kind)
+        return self._last_deleted[1]
 
-    def _typed(self, text: bytes, kind: Kind) -> bytes:
+    def _prepend_type(self, text: bytes, kind: Kind) -> bytes:
         if kind.is_custom:
             return text
         head = b'{"kind":"%s","apiVersion":"%s"' % (kind.kind.encode(), kind.api_version.encode())
         return head + (b"," if len(text) > 2 else b"") + text[1:]
 
-    def listed(self, answer: Object, kind: Kind) -> bytes:
+    def list_json(self, object_list: Object, kind: Kind) -> bytes:
         """The JSON of a list of stored objects."""
-        schema, item = kind.schema, self.item
-        parts = b",".join([item(obj, schema) for obj in answer["items"]])
-        metadata = {"continue": "", **answer["metadata"]} if kind.is_custom else answer["metadata"]
-        head = {"kind": answer["kind"], "apiVersion": answer["apiVersion"], "metadata": metadata}
+        schema = kind.schema
+        item_json = self.item_json
+        parts = b",".join([item_json(obj, schema) for obj in object_list["items"]])
+        metadata = {"continue": "", **object_list["metadata"]} if kind.is_custom else object_list["metadata"]
+        head = {"kind": object_list["kind"], "apiVersion": object_list["apiVersion"], "metadata": metadata}
         return orjson.dumps(head)[:-1] + b',"items":[' + parts + b"]}"
 
-    def any(self, obj: Object, media: str) -> bytes:
-        """Any object in any encoding; lists are completed item by item."""
+    def encode_object(self, obj: Object, media: str) -> bytes:
+        """Encode any object or list in the media type ``media``, without using the cache."""
         kind = obj.get("kind", "")
         if kind.endswith("List") and isinstance(obj.get("items"), list) and not kind.startswith(("Partial", "API")):
-            obj = {**obj, "items": list(self._items(obj))}
+            obj = {**obj, "items": list(self._completed_items(obj))}
         else:
-            obj = self.completed(obj)
+            obj = self.with_empty_fields(obj)
         if media == JSON:
             return self.json(obj)
         if media == YAML:
@@ -104,17 +107,18 @@ class Encoder:
         return protobuf.encode(obj)
 
     def json(self, obj: Object) -> bytes:
-        """The JSON of a completed object or list. A custom resource, in any version, gets its keys sorted here."""
-        name = obj.get("apiVersion", "").rpartition("/")[0], obj.get("kind", "").removesuffix("List")
-        is_custom = "." in name[0] and any(
-            each.kind.is_custom and (each.kind.group, each.kind.kind) == name for each in self._kinds.values()
+        """Encode an object or list as JSON without adding fields. The keys of a custom resource are sorted."""
+        group = obj.get("apiVersion", "").rpartition("/")[0]
+        kind = obj.get("kind", "").removesuffix("List")
+        is_custom = "." in group and any(
+            each.kind.is_custom and (each.kind.group, each.kind.kind) == (group, kind) for each in self._kinds.values()
         )
-        return orjson.dumps(obj, option=SORTED if is_custom else OPTIONS)
+        return orjson.dumps(obj, option=SORTED_OPTIONS if is_custom else OPTIONS)
 
-    def _items(self, answer: Object) -> Iterable[Object]:
-        kind, version = answer["kind"].removesuffix("List"), answer["apiVersion"]
-        for item in answer["items"]:
-            full = self.completed({"apiVersion": version, "kind": kind, **item})
+    def _completed_items(self, object_list: Object) -> Iterable[Object]:
+        kind, version = object_list["kind"].removesuffix("List"), object_list["apiVersion"]
+        for item in object_list["items"]:
+            full = self.with_empty_fields({"apiVersion": version, "kind": kind, **item})
             if "kind" not in item:
                 full = {key: value for key, value in full.items() if key not in ("kind", "apiVersion")}
             yield full

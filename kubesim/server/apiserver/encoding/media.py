@@ -1,7 +1,9 @@
-"""Content negotiation: the Accept and Content-Type headers.
+"""Content negotiation for the API server: parse the Accept and Content-Type headers, and choose the format of a response.
 
-Upstream: apiserver/pkg/endpoints/handlers/negotiation/negotiate.go, go-restful's Produces (the first gate, which looks at names only)
-and munnerz/goautoneg.
+Upstream checks Accept twice. Its router, go-restful, first compares only the media types; the handler then also reads their parameters. The
+two checks fail with different messages, so both are reproduced.
+
+Upstream: apiserver/pkg/endpoints/handlers/negotiation/negotiate.go, go-restful's Produces and munnerz/goautoneg.
 """
 
 from functools import lru_cache
@@ -11,7 +13,7 @@ from kubesim.api.errors import ApiError
 
 JSON, YAML, PROTOBUF = "application/json", "application/yaml", "application/vnd.kubernetes.protobuf"
 OFFERED = (JSON, YAML, PROTOBUF)
-WITHOUT_MESSAGES = (JSON, YAML)  # custom resources lack protobuf, except as tables and metadata
+WITHOUT_PROTOBUF = (JSON, YAML)  # custom resources have no protobuf encoding, except as tables and metadata
 META_GROUP = "meta.k8s.io"
 TABLE, PARTIAL, PARTIAL_LIST = "Table", "PartialObjectMetadata", "PartialObjectMetadataList"
 TRANSFORMS = (TABLE, PARTIAL, PARTIAL_LIST)
@@ -19,19 +21,19 @@ TRANSFORM_VERSIONS = ("v1", "v1beta1")
 DISCOVERY_GROUP, DISCOVERY_LIST = "apidiscovery.k8s.io", "APIGroupDiscoveryList"
 
 
-class Form(NamedTuple):
-    """A response representation: the encoding, and an optional ``meta.k8s.io`` kind (such as Table) in place of the object."""
+class ResponseFormat(NamedTuple):
+    """The format of a response: its media type, and optionally a ``meta.k8s.io`` kind, such as Table, to return in place of the object."""
 
     media: str = JSON
     transform: str = ""  # "Table", "PartialObjectMetadata", ..., or ""
-    version: str = ""  # of the transform
+    version: str = ""  # the version of meta.k8s.io for ``transform``
 
 
-DEFAULT = Form()
+DEFAULT = ResponseFormat()
 
 
 class Clause(NamedTuple):
-    """One part of an Accept header."""
+    """One comma-separated entry of an Accept header."""
 
     media: str
     parameters: tuple[tuple[str, str], ...]
@@ -40,16 +42,16 @@ class Clause(NamedTuple):
 
 @lru_cache(maxsize=1024)
 def parse_accept(header: str) -> tuple[Clause, ...]:
-    """The clauses of an Accept header, the best first; equal ones in the order of the header."""
+    """Parse an Accept header. Clauses are sorted by quality and then with wildcards last; ties keep the header's order."""
     clauses = []
     for part in header.split(","):
-        name, *rest = (piece.strip() for piece in part.split(";"))
+        name, *parameter_texts = (parameter.strip() for parameter in part.split(";"))
         if not name:
             continue
         parameters = []
         quality = 1.0
-        for piece in rest:
-            key, _, value = piece.partition("=")
+        for parameter in parameter_texts:
+            key, _, value = parameter.partition("=")
             if key == "q":
                 try:
                     quality = float(value)
@@ -61,7 +63,7 @@ def parse_accept(header: str) -> tuple[Clause, ...]:
     return tuple(sorted(clauses, key=lambda clause: (-clause.quality, (clause.media == "*/*") + clause.media.endswith("/*"))))
 
 
-def passes_first_gate(header: str, offered: tuple[str, ...] = OFFERED) -> bool:
+def passes_router_check(header: str, offered: tuple[str, ...] = OFFERED) -> bool:
     """go-restful's check before any handler runs: whether Accept names an offered media type, ignoring parameters."""
     if not header:
         return True
@@ -70,52 +72,56 @@ def passes_first_gate(header: str, offered: tuple[str, ...] = OFFERED) -> bool:
 
 @lru_cache(maxsize=1024)
 def negotiate(
-    header: str, offered: tuple[str, ...] = OFFERED, transforms: tuple[str, ...] = TRANSFORMS, plain: tuple[str, ...] = ()
-) -> Form | None:
-    """The representation for the first acceptable clause, or None (406). ``plain`` limits the media types of the object itself."""
+    header: str, offered: tuple[str, ...] = OFFERED, transforms: tuple[str, ...] = TRANSFORMS, object_media_types: tuple[str, ...] = ()
+) -> ResponseFormat | None:
+    """Return the format for the best clause of an Accept header that can be satisfied, or None if there is none (406).
+
+    ``offered`` and ``transforms`` are the supported media types and transforms. ``object_media_types``, if not empty, further limits the
+    media types of a response without a transform.
+    """
     if not header:
-        return Form(offered[0])
+        return ResponseFormat(offered[0])
     for clause in parse_accept(header):
         for media in offered:
             if clause.media in (media, "*/*") or (clause.media.endswith("/*") and media.startswith(clause.media[:-1])):
-                form = _with_parameters(media, clause, transforms)
-                if form is not None and (form.transform or not plain or media in plain):
-                    return form
+                fmt = _with_parameters(media, clause, transforms)
+                if fmt is not None and (fmt.transform or not object_media_types or media in object_media_types):
+                    return fmt
     return None
 
 
-def _with_parameters(media: str, clause: Clause, transforms: tuple[str, ...]) -> Form | None:
+def _with_parameters(media: str, clause: Clause, transforms: tuple[str, ...]) -> ResponseFormat | None:
     values = dict(clause.parameters)
     kind = values.get("as", "")
     if not kind:
-        return Form(media)
+        return ResponseFormat(media)
     if kind not in transforms or values.get("g") != META_GROUP or values.get("v") not in TRANSFORM_VERSIONS:
         return None
-    return Form(media, kind, values["v"])
+    return ResponseFormat(media, kind, values["v"])
 
 
 def content_type_of(header: str) -> str:
-    """The name in a Content-Type header, without its parameters."""
+    """Return the media type of a Content-Type header, without its parameters."""
     return header.partition(";")[0].strip().lower()
 
 
-def not_acceptable_gate() -> ApiError:
-    """406 from go-restful's Accept check."""
+def not_acceptable_to_router() -> ApiError:
+    """Return the 406 error of the router's check."""
     message = f"406: Not Acceptable\n\nAvailable representations: {', '.join(OFFERED)}"
     return ApiError(406, "NotAcceptable", message, {})
 
 
 def not_acceptable(offered: tuple[str, ...] = OFFERED) -> ApiError:
-    """406 from the handler's content negotiation."""
+    """Return the 406 error of the handler's content negotiation."""
     return ApiError(406, "NotAcceptable", f"only the following media types are accepted: {', '.join(offered)}")
 
 
 def unsupported_body(accepted: tuple[str, ...] = OFFERED) -> ApiError:
-    """415 of a create, update or delete."""
+    """Return the 415 error for the body of a create, update or delete."""
     message = f"the body of the request was in an unknown format - accepted media types include: {', '.join(accepted)}"
     return ApiError(415, "UnsupportedMediaType", message)
 
 
 def unsupported_patch() -> ApiError:
-    """415 of a patch."""
+    """Return the 415 error for an unknown patch type."""
     return ApiError(415, "UnsupportedMediaType", "415: Unsupported Media Type", {})

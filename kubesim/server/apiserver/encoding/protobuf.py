@@ -1,4 +1,7 @@
-"""The Kubernetes protobuf wire format: the magic prefix, the envelope with the type, and watch stream framing."""
+"""Encode and decode HTTP bodies in Kubernetes' protobuf format. ``kubesim.api.protobuf`` implements the messages themselves.
+
+A body is a magic prefix followed by an envelope (``runtime.Unknown``), which contains the apiVersion, the kind and the encoded object.
+"""
 
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds import KINDS
@@ -17,7 +20,7 @@ _META_KINDS = frozenset((
 
 
 def message_of(api_version: str, kind: str) -> str:
-    """The name of the message of a type. Raises BadProtobuf when there is none."""
+    """Return the full name of the protobuf message for a kind. Raises BadProtobuf if it has none."""
     if kind in _META_KINDS:
         return META + kind
     if api_version == "apidiscovery.k8s.io/v2":
@@ -26,18 +29,18 @@ def message_of(api_version: str, kind: str) -> str:
         found = KINDS.find_gvk(api_version, name)
         schema = found.schema if found is not None else SCHEMAS.get((api_version, name), "")
         if schema:
-            full = message_name(schema) + kind[len(name) :]
-            if has_message(full):
-                return full
+            full_name = message_name(schema) + kind[len(name) :]
+            if has_message(full_name):
+                return full_name
     group, _, version = api_version.rpartition("/")
-    full = f"k8s.io.api.{group.partition('.')[0] or 'core'}.{version}.{kind}"
-    if has_message(full):
-        return full
+    full_name = f"k8s.io.api.{group.partition('.')[0] or 'core'}.{version}.{kind}"
+    if has_message(full_name):
+        return full_name
     raise BadProtobuf(f"no message is known for {api_version}, Kind={kind}")
 
 
 def can_encode(obj: Object) -> bool:
-    """Whether an object's type has a message."""
+    """Whether an object's kind has a protobuf message."""
     try:
         message_of(obj.get("apiVersion", ""), obj.get("kind", ""))
     except BadProtobuf:
@@ -46,7 +49,7 @@ def can_encode(obj: Object) -> bool:
 
 
 def encode(obj: Object) -> bytes:
-    """The body of an object: magic and envelope."""
+    """Encode an object as an HTTP body, with the magic prefix and the envelope."""
     kind = obj.get("kind", "")
     version = obj.get("apiVersion", "")
     if not version and kind in ("APIVersions", "APIResourceList"):
@@ -57,13 +60,16 @@ def encode(obj: Object) -> bytes:
 
 
 def watch_frame(type_: str, obj: Object) -> bytes:
-    """An event of a stream: four bytes of length, and the event that holds an encoded object."""
+    """Encode one watch event: its length in four bytes, followed by a WatchEvent message."""
     event = message(f"{META}WatchEvent").encode({"type": type_, "object": {"raw": encode(obj)}})
     return len(event).to_bytes(4, "big") + event
 
 
-def decode(body: bytes, api_version: str = "", wanted: str = "") -> Object:
-    """Decode a body, using type ``wanted`` if it declares none. Raises ApiError 400 if it is malformed or of an unknown type."""
+def decode(body: bytes, api_version: str = "", expected_kind: str = "") -> Object:
+    """Decode an HTTP body. Raises ApiError 400 if it is malformed or of an unknown type.
+
+    ``api_version`` and ``expected_kind`` are used if the envelope does not declare them.
+    """
     kind = version = ""
     try:
         if not body.startswith(MAGIC):
@@ -71,16 +77,16 @@ def decode(body: bytes, api_version: str = "", wanted: str = "") -> Object:
         if body == MAGIC:
             raise BadProtobuf("empty body")
         envelope = message(_ENVELOPE).decode(body[len(MAGIC) :])
-        values = envelope.get("typeMeta", {})
-        kind, version = values.get("kind") or wanted, values.get("apiVersion") or api_version
+        type_meta = envelope.get("typeMeta", {})
+        kind, version = type_meta.get("kind") or expected_kind, type_meta.get("apiVersion") or api_version
         obj = message(message_of(version, kind)).decode(envelope.get("raw", b""))
         if is_too_deep(obj):
             raise BadProtobuf(TOO_DEEP)
     except BadProtobuf as error:
         why = str(error)
         if kind:
-            raise bad_request(f'{kind} in version "{version.rpartition("/")[2]}" cannot be handled as a {wanted}: {why}') from None
-        raise unrecognized(wanted, why, body) from None
+            raise bad_request(f'{kind} in version "{version.rpartition("/")[2]}" cannot be handled as a {expected_kind}: {why}') from None
+        raise unrecognized(expected_kind, why, body) from None
     return {"apiVersion": version, "kind": kind, **obj}
 
 

@@ -1,7 +1,9 @@
-"""The Table and PartialObjectMetadata representations of a response.
+"""Convert objects to a Table (for ``kubectl get``) or to PartialObjectMetadata, when a client's Accept header requests that.
 
-Upstream: apiserver/pkg/endpoints/handlers/response.go (transformObject, asTable, asPartialObjectMetadata) and
-apiextensions' and printers' table generators.
+``include`` is the query parameter ``includeObject``, which selects what each table row embeds: the whole object, its metadata, or nothing.
+
+Upstream: apiserver/pkg/endpoints/handlers/response.go (transformObject, asTable, asPartialObjectMetadata) and apiextensions' and printers'
+table generators.
 """
 
 from collections.abc import Sequence
@@ -9,16 +11,16 @@ from collections.abc import Sequence
 from kubesim.api import schema
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds.contract import Column, Kind
-from kubesim.server.apiserver.encoding.media import PARTIAL, PARTIAL_LIST, TABLE, Form
+from kubesim.server.apiserver.encoding.media import PARTIAL, PARTIAL_LIST, TABLE, ResponseFormat
 from kubesim.types import Object
 
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
-INCLUDES = ("", "None", "Metadata", "Object")
+INCLUDE_VALUES = ("", "None", "Metadata", "Object")
 
 
 def check_include(include: str) -> None:
     """Raise 400 for an invalid ``includeObject``."""
-    if include not in INCLUDES:
+    if include not in INCLUDE_VALUES:
         raise bad_request(
             f'Unable to convert to Table as requested: includeObject: Invalid value: "{include}": '
             "must be 'Metadata', 'Object', 'None', or empty"
@@ -32,33 +34,33 @@ def go_kind(kind: Kind, is_list: bool) -> str:
 
 
 def partial(obj: Object, version: str = "v1", kind: Kind | None = None) -> Object:
-    """An object's metadata alone, as the internal type of its kind has it."""
+    """Convert an object to PartialObjectMetadata. ``version`` is that of meta.k8s.io."""
     return {"kind": PARTIAL, "apiVersion": f"meta.k8s.io/{version}", "metadata": _internal_metadata(obj["metadata"], kind)}
 
 
 def _internal_metadata(metadata: Object, kind: Kind | None) -> Object:
-    """Metadata without the annotations that are fields of the internal type, from which upstream builds these responses."""
+    """Remove the annotations that are real fields in upstream's internal type, because it builds these responses from that type."""
     annotations = metadata.get("annotations")
     if kind is None or not kind.field_annotations or not annotations or annotations.keys().isdisjoint(kind.field_annotations):
         return metadata
-    kept = {name: value for name, value in annotations.items() if name not in kind.field_annotations}
-    rest = {name: value for name, value in metadata.items() if name != "annotations"}
-    return {**rest, "annotations": kept} if kept else rest
+    other_annotations = {name: value for name, value in annotations.items() if name not in kind.field_annotations}
+    other_fields = {name: value for name, value in metadata.items() if name != "annotations"}
+    return {**other_fields, "annotations": other_annotations} if other_annotations else other_fields
 
 
-def partial_answer(answer: Object, kind: Kind, form: Form, is_list: bool) -> Object:
+def partial_response(result: Object, kind: Kind, fmt: ResponseFormat, is_list: bool) -> Object:
     """An object or list as PartialObjectMetadata(List). Raises 406 if a list is requested as a single object, or the reverse."""
-    if form.transform == PARTIAL:
+    if fmt.transform == PARTIAL:
         if is_list:
-            raise _refused(f"you requested PartialObjectMetadata, but the requested object is a list ({go_kind(kind, True)})")
-        return partial(answer, form.version, kind)
+            raise _not_acceptable(f"you requested PartialObjectMetadata, but the requested object is a list ({go_kind(kind, True)})")
+        return partial(result, fmt.version, kind)
     if not is_list:
-        raise _refused(f"you requested PartialObjectMetadataList, but the requested object is not a list ({go_kind(kind, False)})")
-    items = [partial(item, form.version, kind) for item in answer["items"]] or None
-    return {"kind": PARTIAL_LIST, "apiVersion": f"meta.k8s.io/{form.version}", "metadata": answer["metadata"], "items": items}
+        raise _not_acceptable(f"you requested PartialObjectMetadataList, but the requested object is not a list ({go_kind(kind, False)})")
+    items = [partial(item, fmt.version, kind) for item in result["items"]] or None
+    return {"kind": PARTIAL_LIST, "apiVersion": f"meta.k8s.io/{fmt.version}", "metadata": result["metadata"], "items": items}
 
 
-def _refused(message: str) -> ApiError:
+def _not_acceptable(message: str) -> ApiError:
     return ApiError(406, "NotAcceptable", message)
 
 
@@ -83,48 +85,53 @@ def _description(name: str) -> str:
 
 
 def row(obj: Object, columns: Sequence[Column], now_ns: int, include: str, version: str = "v1", kind: Kind | None = None) -> Object:
-    """One object as a row; ``include`` says how much of the object comes along."""
-    found: Object = {"cells": [column.cell(obj, now_ns) for column in columns]}
+    """Build the table row of one object."""
+    table_row: Object = {"cells": [column.cell(obj, now_ns) for column in columns]}
     are_pods = kind is not None and kind.resource == "pods"
     condition = _COMPLETED.get((obj.get("status") or {}).get("phase", "")) if are_pods else None
     if condition is not None:
-        found["conditions"] = [condition]
-    found["object"] = None if include == "None" else obj if include == "Object" else partial(obj, version, kind)
-    return found
+        table_row["conditions"] = [condition]
+    if include == "None":
+        table_row["object"] = None
+    elif include == "Object":
+        table_row["object"] = obj
+    else:
+        table_row["object"] = partial(obj, version, kind)
+    return table_row
 
 
 _COMPLETED = {  # the row condition of a finished Pod
     "Succeeded": {"type": "Completed", "status": "True", "reason": "Succeeded", "message": "The pod has completed successfully."},
     "Failed": {"type": "Completed", "status": "True", "reason": "Failed", "message": "The pod failed."},
 }
-# Kinds whose printer leaves the rows of an empty table nil: those without a printer, and one with.
+# Upstream returns ``rows: null`` for an empty table of these resources, and of those with the default columns (Name and Created At).
 _NIL_ROWS = frozenset(("csistoragecapacities.storage.k8s.io",))
 
 
-def table(objects: Sequence[Object], metadata: Object, kind: Kind, now_ns: int, include: str, form: Form) -> Object:
-    """Objects of a kind as a Table."""
+def table(objects: Sequence[Object], metadata: Object, kind: Kind, now_ns: int, include: str, fmt: ResponseFormat) -> Object:
+    """Build a Table with the columns and the row order of ``kind``."""
     if kind.row_order is not None:
         objects = sorted(objects, key=kind.row_order)
-    found = plain_table(objects, metadata, kind.columns, now_ns, include, form, kind)
+    found = table_with_columns(objects, metadata, kind.columns, now_ns, include, fmt, kind)
     if not objects and (kind.resource in _NIL_ROWS or any(column.name == "Created At" for column in kind.columns)):
         found["rows"] = None
     return found
 
 
-def plain_table(
+def table_with_columns(
     objects: Sequence[Object],
     metadata: Object,
     columns: Sequence[Column],
     now_ns: int,
     include: str,
-    form: Form,
+    fmt: ResponseFormat,
     kind: Kind | None = None,
 ) -> Object:
-    """Objects as a Table with some columns."""
+    """Build a Table with the given columns."""
     return {
         "kind": TABLE,
-        "apiVersion": f"meta.k8s.io/{form.version}",
+        "apiVersion": f"meta.k8s.io/{fmt.version}",
         "metadata": metadata,
         "columnDefinitions": column_definitions(columns),
-        "rows": [row(obj, columns, now_ns, include, form.version, kind) for obj in objects],
+        "rows": [row(obj, columns, now_ns, include, fmt.version, kind) for obj in objects],
     }

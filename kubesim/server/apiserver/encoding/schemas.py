@@ -1,4 +1,4 @@
-"""The schemas of request and response types that are not stored, by apiVersion and kind."""
+"""The OpenAPI definition names of the request and response types that are not stored as such, keyed by (apiVersion, kind)."""
 
 SCHEMAS = {
     ("v1", "Status"): "io.k8s.apimachinery.pkg.apis.meta.v1.Status",

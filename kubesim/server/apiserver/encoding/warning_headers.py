@@ -1,4 +1,4 @@
-"""Warning headers with upstream's limits: no control characters, and truncation when the total is too long.
+"""Build the Warning headers of an API response. As in upstream, warnings with control characters are dropped and long ones truncated.
 
 Upstream: apiserver/pkg/endpoints/filters/warning.go, NewWarningHeader of apimachinery/pkg/util/net.
 """
@@ -6,7 +6,7 @@ Upstream: apiserver/pkg/endpoints/filters/warning.go, NewWarningHeader of apimac
 import re
 from collections.abc import Sequence
 
-TOTAL_CHARACTERS_MAX = 4096  # above this, each warning is truncated
+TOTAL_CHARACTERS_MAX = 4096  # if all warnings together are longer, each is truncated to TEXT_CHARACTERS_MAX
 TEXT_CHARACTERS_MAX = 256
 _UNSENDABLE = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")  # control characters and lone surrogates
 

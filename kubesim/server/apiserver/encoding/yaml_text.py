@@ -1,5 +1,7 @@
-"""Objects as YAML text, the way sigs.k8s.io/yaml writes them: sorted keys, double quotes where a
-plain word would not be a string."""
+"""Encode objects as YAML in the style of sigs.k8s.io/yaml, for API responses and kubeconfigs.
+
+Keys are sorted, and a string is double-quoted if it would otherwise be read as another type, such as a number or a boolean.
+"""
 
 import re
 from typing import Any
@@ -11,17 +13,17 @@ class _Dumper(yaml.CSafeDumper):
     pass
 
 
-def _text(dumper: Any, value: str) -> yaml.Node:
+def _represent_string(dumper: Any, value: str) -> yaml.Node:
     if "\n" in value:
         return dumper.represent_scalar("tag:yaml.org,2002:str", value, style="|")
-    plain = dumper.resolve(yaml.ScalarNode, value, (True, False)) == "tag:yaml.org,2002:str" and not _NUMBER.fullmatch(value)
-    return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=None if plain and value not in _WORDS else '"')
+    is_read_as_string = dumper.resolve(yaml.ScalarNode, value, (True, False)) == "tag:yaml.org,2002:str" and not _NUMBER.fullmatch(value)
+    return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=None if is_read_as_string and value not in _ALWAYS_QUOTED else '"')
 
 
-# Go reads more as a number than PyYAML does: 1e3, 0o17, 089.
+# What Go parses as a number. This includes forms that PyYAML takes for strings, such as 1e3, 0o17 and 089.
 _NUMBER = re.compile(r"[-+]?(?:(?:\.[0-9][0-9_]*|[0-9][0-9_]*(?:\.[0-9_]*)?)(?:[eE][-+]?[0-9]+)?|0[oOxXbB][0-9a-fA-F_]+)")
-_WORDS = frozenset(("y", "Y", "n", "N", "=", "<<"))
-_Dumper.add_representer(str, _text)
+_ALWAYS_QUOTED = frozenset(("y", "Y", "n", "N", "=", "<<"))
+_Dumper.add_representer(str, _represent_string)
 _Dumper.add_multi_representer(dict, _Dumper.represent_dict)
 _Dumper.add_multi_representer(list, _Dumper.represent_list)
 _Dumper.ignore_aliases = lambda self, data: True  # type: ignore[method-assign]

@@ -1,7 +1,7 @@
-"""Container logs and shells, backed by the simulated kubelets.
+"""Find the simulated container that a log, exec, attach or proxy request addresses, and provide its log or a shell in it.
 
-No real process runs. The shell (``container_shell.py``) emulates a few programs (``programs.py``) on the files and variables derived from
-the Pod (``container_files.py``). Any other program is "not found".
+Errors have upstream's messages. No real process runs: logs come from the simulated kubelets, and the shell (``container_shell.py``)
+emulates a few programs on the files and variables that are derived from the Pod.
 
 Upstream: pkg/registry/core/pod/strategy.go (LogLocation), kubelet/server.
 """
@@ -14,7 +14,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.kubelet.interfaces.volumes import Line
 from kubesim.kubelet.kubelets import Kubelets
-from kubesim.server.apiserver.exec.container_files import Files, Written
+from kubesim.server.apiserver.exec.container_files import ContainerFiles, WrittenFiles
 from kubesim.server.apiserver.exec.container_shell import Shell
 from kubesim.types import Object
 
@@ -25,7 +25,7 @@ class Containers:
     def __init__(self, server: ApiServer, kubelets: Kubelets | None) -> None:
         self._server = server
         self._kubelets = kubelets
-        self._written = Written(lambda uid: any(pod["metadata"]["uid"] == uid for pod in server.peek_all("pods")))
+        self._written = WrittenFiles(lambda uid: any(pod["metadata"]["uid"] == uid for pod in server.peek_all("pods")))
 
     def find(self, namespace: str, name: str, container: str) -> tuple[Object, str]:
         """The Pod and container that a request selects. Raises ApiError 404 or 400."""
@@ -36,15 +36,15 @@ class Containers:
             if container not in names:
                 raise bad_request(f"container {container} is not valid for pod {name}")
             return pod, container
-        mains = [each["name"] for each in spec["containers"]]
-        if len(names) == 1 or len(mains) == 1:
-            return pod, mains[0]
+        regular_names = [each["name"] for each in spec["containers"]]
+        if len(names) == 1 or len(regular_names) == 1:
+            return pod, regular_names[0]
         default = (pod["metadata"].get("annotations") or {}).get("kubectl.kubernetes.io/default-container")
-        if default in mains:
+        if default in regular_names:
             return pod, str(default)
-        raise bad_request(f"a container name must be specified for pod {name}, choose one of: [{' '.join(mains)}]")
+        raise bad_request(f"a container name must be specified for pod {name}, choose one of: [{' '.join(regular_names)}]")
 
-    def locate(self, pod: Object) -> Object:
+    def node_of(self, pod: Object) -> Object:
         """The Node of a Pod. Raises upstream's error if the Pod is unscheduled or the Node has no usable address."""
         name = pod["spec"].get("nodeName")
         if not name:
@@ -57,85 +57,91 @@ class Containers:
 
     def check_node(self, pod: Object) -> None:
         """Raise upstream's error if the Pod's kubelet is unreachable."""
-        node = self.locate(pod)
+        node = self.node_of(pod)
         if self._kubelets is None:
             host = node["status"]["addresses"][0]["address"]
             message = f"error dialing backend: dial tcp {host}:10250: connect: connection refused"
             raise ApiError(500, "", message)
 
-    def is_unbound(self, namespace: str, name: str, container: str) -> bool:
+    def is_unscheduled(self, namespace: str, name: str, container: str) -> bool:
         """Whether a Pod is unscheduled, in which case a log request returns No Content. Raises ApiError 404 or 400."""
         return not self.find(namespace, name, container)[0]["spec"].get("nodeName")
 
-    def forward(self, namespace: str, name: str) -> None:
+    def check_port_forward(self, namespace: str, name: str) -> None:
         """Raise upstream's error for an invalid port-forward target."""
         self.check_node(self._server.get("pods", namespace, name))
 
-    def proxy(self, resource: str, namespace: str, name: str) -> None:
+    def check_proxy(self, resource: str, namespace: str, name: str) -> None:
         """Raise upstream's error for an invalid Pod, Node or Service proxy target."""
-        scheme_and_name = name.split(":")
-        base = scheme_and_name[1] if len(scheme_and_name) == 3 else scheme_and_name[0]
-        found = self._server.get(resource, "" if resource == "nodes" else namespace, base)
+        name_parts = name.split(":")  # NAME, NAME:PORT or SCHEME:NAME:PORT
+        object_name = name_parts[1] if len(name_parts) == 3 else name_parts[0]
+        found = self._server.get(resource, "" if resource == "nodes" else namespace, object_name)
         if resource == "pods" and not (found.get("status") or {}).get("podIP"):
             raise bad_request("address not allowed")
         if resource == "nodes":
             check_addresses(found)
         if resource == "services":
-            port = scheme_and_name[-1] if len(scheme_and_name) > 1 else ""
+            port = name_parts[-1] if len(name_parts) > 1 else ""
             ports = found["spec"].get("ports") or ()
             if port and not any(port in (each.get("name"), str(each["port"])) for each in ports):
-                raise ApiError(503, "ServiceUnavailable", f'no service port {port} found for service "{base}"')
-            if self._server.peek("endpoints", namespace, base) is None:
-                raise not_found("services", base)
+                raise ApiError(503, "ServiceUnavailable", f'no service port {port} found for service "{object_name}"')
+            if self._server.peek("endpoints", namespace, object_name) is None:
+                raise not_found("services", object_name)
 
     def lines(self, namespace: str, name: str, container: str, previous: bool = False) -> list[Line]:
         """All log lines of a container's current or previous instance. Raises ApiError 400, 404 or 500."""
-        pod, chosen = self.find(namespace, name, container)
+        pod, container_name = self.find(namespace, name, container)
         if not pod["spec"].get("nodeName"):
             return []
         self.check_node(pod)
         assert self._kubelets is not None
-        waiting = _waiting(pod, chosen)
+        waiting = _waiting_reason(pod, container_name)
         if waiting:
-            raise bad_request(f'container "{chosen}" in pod "{name}" is waiting to start: {waiting}')
-        status = _status(pod, chosen)
-        last = (status.get("lastState") or {}).get("terminated")
-        if previous and last is None:
-            raise bad_request(f'previous terminated container "{chosen}" in pod "{name}" not found')
+            raise bad_request(f'container "{container_name}" in pod "{name}" is waiting to start: {waiting}')
+        status = _container_status(pod, container_name)
+        last_termination = (status.get("lastState") or {}).get("terminated")
+        if previous and last_termination is None:
+            raise bad_request(f'previous terminated container "{container_name}" in pod "{name}" not found')
         try:
-            lines = self._kubelets.logs(namespace, name, chosen)
+            lines = self._kubelets.logs(namespace, name, container_name)
         except ValueError:
             return []
-        if last is None:
+        if last_termination is None:
             return lines
-        end_ns = parse_time(last["finishedAt"]) + SECOND  # the status has whole seconds
+        end_ns = parse_time(last_termination["finishedAt"]) + SECOND  # the status has whole seconds
         if not previous:
             return [line for line in lines if line.time_ns >= end_ns]
-        return [line for line in lines if parse_time(last["startedAt"]) <= line.time_ns < end_ns]
+        return [line for line in lines if parse_time(last_termination["startedAt"]) <= line.time_ns < end_ns]
 
     def log(self, namespace: str, name: str, query: Mapping[str, str], after: int = 0) -> tuple[str, int]:
-        """The log from line ``after`` on, ignoring ``limitBytes``, and the number of lines. Raises ApiError."""
+        """Return a container's log as text, and the total number of its lines. Raises ApiError.
+
+        ``query`` has the PodLogOptions, of which the caller must apply ``limitBytes``. To get only new lines, pass the last total as
+        ``after``.
+        """
         lines = self.lines(namespace, name, query.get("container", ""), query.get("previous") in ("true", "1"))
         count = len(lines)
-        chosen = lines[after:]
+        selected = lines[after:]
         now_ns = self._server.kernel.now_ns
         if query.get("sinceSeconds"):
-            since_ns = now_ns - number(query, "sinceSeconds") * SECOND
-            chosen = [line for line in chosen if line.time_ns >= since_ns]
+            since_ns = now_ns - parse_log_option(query, "sinceSeconds") * SECOND
+            selected = [line for line in selected if line.time_ns >= since_ns]
         if query.get("sinceTime"):
             try:
                 since_ns = parse_time(query["sinceTime"])
             except ValueError as error:
                 raise bad_request(f"sinceTime: {error}") from None
-            chosen = [line for line in chosen if line.time_ns >= since_ns]
+            selected = [line for line in selected if line.time_ns >= since_ns]
         if query.get("tailLines") and not after:
-            tail = number(query, "tailLines")
-            chosen = chosen[-tail:] if tail else []
-        stamps = query.get("timestamps") in ("true", "1")
-        return "".join(f"{_stamp(line.time_ns)} {line.text}\n" if stamps else f"{line.text}\n" for line in chosen), count
+            tail = parse_log_option(query, "tailLines")
+            selected = selected[-tail:] if tail else []
+        has_timestamps = query.get("timestamps") in ("true", "1")
+        return "".join(
+            f"{_format_timestamp(line.time_ns)} {line.text}\n" if has_timestamps else f"{line.text}\n" for line in selected
+        ), count
 
-    def is_over(self, namespace: str, name: str, container: str) -> bool:
-        """Whether a container has ended, or is gone."""
+    def has_terminated(self, namespace: str, name: str, container: str) -> bool:
+        """Whether a container has terminated, or its Pod no longer exists."""
         pod = self._server.peek("pods", namespace, name)
         if pod is None:
             return True
@@ -144,21 +150,21 @@ class Containers:
 
     def shell(self, namespace: str, name: str, container: str) -> Shell:
         """A shell in a running container. Raises ApiError 404, 400 or 500."""
-        pod, chosen = self.find_running(namespace, name, container)
+        pod, container_name = self.find_running(namespace, name, container)
         assert self._kubelets is not None
-        files = Files(self._server, self._kubelets, self._written, pod, chosen)
+        files = ContainerFiles(self._server, self._kubelets, self._written, pod, container_name)
         return Shell(files, format_time(self._server.kernel.now_ns), self._kubelets.exec_rules)
 
     def find_running(self, namespace: str, name: str, container: str) -> tuple[Object, str]:
         """Like ``find``, but also raises ApiError 500 unless the container is running."""
-        pod, chosen = self.find(namespace, name, container)
+        pod, container_name = self.find(namespace, name, container)
         self.check_node(pod)
         phase = (pod.get("status") or {}).get("phase")
         if phase in ("Succeeded", "Failed"):
             raise ApiError(500, "InternalError", f"cannot exec into a container in a completed pod; current phase is {phase}")
-        if "running" not in (_status(pod, chosen).get("state") or {}):
-            raise ApiError(500, "InternalError", f'container not found ("{chosen}")')
-        return pod, chosen
+        if "running" not in (_container_status(pod, container_name).get("state") or {}):
+            raise ApiError(500, "InternalError", f'container not found ("{container_name}")')
+        return pod, container_name
 
 
 def check_addresses(node: Object) -> None:
@@ -170,19 +176,19 @@ def check_addresses(node: Object) -> None:
 def check_log_options(name: str, query: Mapping[str, str]) -> None:
     """Raise 422 for out-of-range numeric log options."""
     errors = []
-    for option, least, words in (
+    for option, minimum, detail in (
         ("tailLines", 0, "must be greater than or equal to 0"),
         ("limitBytes", 1, "must be greater than 0"),
         ("sinceSeconds", 1, "must be greater than 0"),
     ):
         text = query.get(option, "")
-        if text.removeprefix("-").isdecimal() and int(text) < least:
-            errors.append(field.invalid(option, int(text), words))
+        if text.removeprefix("-").isdecimal() and int(text) < minimum:
+            errors.append(field.invalid(option, int(text), detail))
     if errors:
         raise invalid("PodLogOptions", name, errors)
 
 
-def number(query: Mapping[str, str], name: str) -> int:
+def parse_log_option(query: Mapping[str, str], name: str) -> int:
     """Parse a numeric log option. Raises ApiError 400."""
     text = query[name]
     if not text.isdecimal():
@@ -190,11 +196,11 @@ def number(query: Mapping[str, str], name: str) -> int:
     return int(text)
 
 
-def _stamp(time_ns: int) -> str:
+def _format_timestamp(time_ns: int) -> str:
     return f"{format_time(time_ns)[:-1]}.{time_ns % SECOND:09d}Z"
 
 
-def _status(pod: Object, container: str) -> Object:
+def _container_status(pod: Object, container: str) -> Object:
     """The status of a container, empty when it has none yet."""
     status = pod.get("status") or {}
     for group in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
@@ -204,8 +210,9 @@ def _status(pod: Object, container: str) -> Object:
     return {}
 
 
-def _waiting(pod: Object, container: str) -> str:
-    found = _status(pod, container)
+def _waiting_reason(pod: Object, container: str) -> str:
+    """Return why a container that has never run is waiting, or "" if it is not."""
+    found = _container_status(pod, container)
     if found:
         waiting = (found.get("state") or {}).get("waiting")
         return str(waiting.get("reason", "")) if waiting and not (found.get("lastState") or {}) else ""

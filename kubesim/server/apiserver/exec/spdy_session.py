@@ -1,6 +1,7 @@
-"""SPDY sessions, for clients that do not use WebSockets for exec: kubectl before 1.31, and clients that fall back.
+"""Serve exec and attach over SPDY, for kubectl before 1.31 and for clients that fall back from WebSockets.
 
-The application sees a WebSocket: each SPDY stream maps to a channel, and the end of stdin maps to that channel's close message.
+The session presents itself to the ASGI application as a WebSocket, so that one handler serves both. In the WebSocket protocol, each message
+starts with a channel number (stdin, stdout and so on). Each SPDY stream maps to one channel, and its end to that channel's close message.
 
 Upstream: kubelet/pkg/cri/streaming/remotecommand/httpstream.go.
 """
@@ -19,14 +20,14 @@ from kubesim.server.http.spdy import BadFrame, Frames, Opened, Pinged, data_fram
 UPGRADE = b"spdy/3.1"
 VERSION_HEADER = b"x-stream-protocol-version"
 CHANNELS = {"stdin": STDIN, "stdout": STDOUT, "stderr": STDERR, "error": ERROR, "resize": RESIZE}
-STREAMS_SECONDS_MAX = 30.0  # for the client to open its streams
-CLOSE_SECONDS_MAX = 10.0  # for the client to read the remaining output
-QUEUE_MAX = 64
+STREAMS_SECONDS_MAX = 30.0  # how long the client may take to open its streams
+CLOSE_SECONDS_MAX = 10.0  # how long the client may take to read the remaining output
+QUEUED_MESSAGES_MAX = 64
 Message = MutableMapping[str, Any]
 
 
 class SpdySession(asyncio.Protocol):
-    """One command that is run over SPDY."""
+    """One SPDY connection. It takes over ``transport`` from the HTTP protocol, and adds itself to uvicorn's ``connections``."""
 
     def __init__(self, scope: MutableMapping[str, Any], transport: Any, connections: set[Any]) -> None:
         versions = [value.decode("latin-1") for name, value in scope["headers"] if name == VERSION_HEADER]
@@ -35,14 +36,14 @@ class SpdySession(asyncio.Protocol):
         self.transport = transport  # the server closes connections through this attribute
         self._connections = connections
         self._frames = Frames()
-        self._streams: dict[int, int] = {}  # channel -> stream
-        self._expected = _channels(scope["query_string"].decode("latin-1"))
-        self._are_open = asyncio.Event()
+        self._streams: dict[int, int] = {}  # channel number -> SPDY stream id
+        self._expected_channels = _requested_channels(scope["query_string"].decode("latin-1"))
+        self._streams_opened = asyncio.Event()
         self._is_writable = asyncio.Event()
         self._is_writable.set()
         self._received: asyncio.Queue[Message] = asyncio.Queue()
         self._received.put_nowait({"type": "websocket.connect"})
-        self._refusal: Message = {}
+        self._rejection_start: Message = {}  # the status and headers of an error response, until its body arrives
         connections.add(self)
         transport.set_protocol(self)
 
@@ -63,9 +64,9 @@ class SpdySession(asyncio.Protocol):
                 else:
                     channel = next((channel for channel, stream in self._streams.items() if stream == event.stream), None)
                     if channel is not None and event.data:
-                        self._take(bytes((channel,)) + event.data)
+                        self._enqueue(bytes((channel,)) + event.data)
                     if channel is not None and event.is_last:
-                        self._take(bytes((CLOSE, channel)))
+                        self._enqueue(bytes((CLOSE, channel)))
         except BadFrame:
             self.transport.close()
 
@@ -75,38 +76,38 @@ class SpdySession(asyncio.Protocol):
             raise BadFrame("a stream without a type")
         self._streams[channel] = event.stream
         self.transport.write(self._frames.reply(event.stream))
-        if self._expected <= self._streams.keys():
-            self._are_open.set()
+        if self._expected_channels <= self._streams.keys():
+            self._streams_opened.set()
 
-    def _take(self, data: bytes) -> None:
+    def _enqueue(self, data: bytes) -> None:
         self._received.put_nowait({"type": "websocket.receive", "bytes": data})
-        if self._received.qsize() == QUEUE_MAX:
+        if self._received.qsize() == QUEUED_MESSAGES_MAX:
             self.transport.pause_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The client is gone."""
+        """Report the disconnect to the application, and wake everything that waits for the client."""
         self._connections.discard(self)
         self._received.put_nowait({"type": "websocket.disconnect", "code": 1006})
-        self._are_open.set()
+        self._streams_opened.set()
         self._is_writable.set()
 
     def pause_writing(self) -> None:
-        """The client is slower than we are."""
+        """Block the application's sends, because the transport's buffer is full."""
         self._is_writable.clear()
 
     def resume_writing(self) -> None:
-        """The client has caught up."""
+        """Unblock the application's sends."""
         self._is_writable.set()
 
     def shutdown(self) -> None:
-        """The server stops."""
+        """Close the connection. uvicorn calls this when the server stops."""
         self.transport.close()
 
     # -- ASGI interface --
 
     async def _receive(self) -> Message:
         message = await self._received.get()
-        if self._received.qsize() == QUEUE_MAX - 1 and not self.transport.is_closing():
+        if self._received.qsize() == QUEUED_MESSAGES_MAX - 1 and not self.transport.is_closing():
             self.transport.resume_reading()
         return message
 
@@ -118,28 +119,28 @@ class SpdySession(asyncio.Protocol):
             self.transport.write("\r\n".join(lines).encode())
             with suppress(TimeoutError):
                 async with asyncio.timeout(STREAMS_SECONDS_MAX):
-                    await self._are_open.wait()
+                    await self._streams_opened.wait()
         elif kind == "websocket.send":
             stream = self._streams.get(message["bytes"][0])
-            if stream is not None:  # else the client did not ask for it
+            if stream is not None:  # output for a channel that the client did not open is dropped
                 self.transport.write(data_frame(stream, message["bytes"][1:]))
             await self._is_writable.wait()
         elif kind == "websocket.close":
             self.transport.write(b"".join(data_frame(stream, b"", True) for stream in self._streams.values()))
             asyncio.get_running_loop().call_later(CLOSE_SECONDS_MAX, self.transport.close)
         elif kind == "websocket.http.response.start":
-            self._refusal = message
-        else:
-            status = HTTPStatus(self._refusal["status"])
+            self._rejection_start = message
+        else:  # "websocket.http.response.body": the application has rejected the upgrade
+            status = HTTPStatus(self._rejection_start["status"])
             head = [f"HTTP/1.1 {status.value} {status.phrase}".encode(), b"connection: close"]
-            head += [name + b": " + value for name, value in self._refusal["headers"]]
+            head += [name + b": " + value for name, value in self._rejection_start["headers"]]
             self.transport.write(b"\r\n".join((*head, b"", message["body"])))
             self.transport.close()
 
 
-def _channels(query: str) -> set[int]:
-    """The streams that the client will open, given its request options."""
-    asked = {name: is_true(values[-1]) for name, values in parse_qs(query).items()}
-    has_terminal = asked.get("tty", False)
-    wanted = {ERROR} | {CHANNELS[name] for name in ("stdin", "stdout", "stderr") if asked.get(name)}
-    return (wanted - {STDERR}) | {RESIZE} if has_terminal else wanted
+def _requested_channels(query: str) -> set[int]:
+    """Return the channels for which the client will open a stream, according to the request's query."""
+    options = {name: is_true(values[-1]) for name, values in parse_qs(query).items()}
+    has_terminal = options.get("tty", False)
+    channels = {ERROR} | {CHANNELS[name] for name in ("stdin", "stdout", "stderr") if options.get(name)}
+    return (channels - {STDERR}) | {RESIZE} if has_terminal else channels

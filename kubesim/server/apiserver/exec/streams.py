@@ -1,7 +1,9 @@
-"""Log streaming, and exec and attach over WebSocket channels. Port-forward is not supported.
+"""The handlers of the streaming subresources of simulated Pods: log, exec and attach. Port-forward and proxy only return errors.
 
-The websocket protocols are v4 and v5.channel.k8s.io: the first byte of a message is its channel. Upstream:
-apimachinery/pkg/util/remotecommand, kubelet/pkg/cri/streaming.
+Exec and attach use the WebSocket protocols v4.channel.k8s.io and v5.channel.k8s.io. The first byte of each message is its channel, such as
+stdin or stdout. The final Status of a command is sent on the error channel, even on success.
+
+Upstream: apimachinery/pkg/util/remotecommand, kubelet/pkg/cri/streaming.
 """
 
 import asyncio
@@ -11,27 +13,27 @@ from typing import Any, NamedTuple
 import orjson
 
 from kubesim.api.errors import ApiError, too_large
-from kubesim.server.apiserver.answers import TEXT, Answer
+from kubesim.server.apiserver.answers import TEXT, Response
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.exec.container_files import WRITTEN_BYTES_MAX
 from kubesim.server.apiserver.exec.container_shell import is_session, reads_input
-from kubesim.server.apiserver.exec.containers import Containers, check_log_options, number
-from kubesim.server.apiserver.exec.programs import Outcome
+from kubesim.server.apiserver.exec.containers import Containers, check_log_options, parse_log_option
+from kubesim.server.apiserver.exec.programs import CommandResult
 from kubesim.server.apiserver.exec.terminal import Terminal
 
 PROTOCOLS = ("v5.channel.k8s.io", "v4.channel.k8s.io")
-STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
+STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255  # channels; a message on CLOSE names the channel that it closes
 SUCCESS = {"metadata": {}, "status": "Success"}
 MESSAGE_BYTES_MAX = 1 << 15
-LOOK_SECONDS = 0.5  # how often a followed log is read again
+LOG_POLL_SECONDS = 0.5  # how often a followed log is read again
 SUBRESOURCES = ("log", "exec", "attach", "portforward", "proxy")
 Options = Mapping[str, Any]
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
 
 
-class Feed(NamedTuple):
-    """A streaming response. If it has no content type, ``headers`` is complete."""
+class StreamingResponse(NamedTuple):
+    """A response whose body is sent as it is produced. If ``content_type`` is empty, only ``headers`` are sent."""
 
     chunks: AsyncIterator[bytes]
     content_type: str = TEXT
@@ -40,65 +42,68 @@ class Feed(NamedTuple):
 
 
 class Streams:
-    """Handles the streaming subresources."""
+    """Handles the streaming subresources. ``wake`` lets the simulation run the events that became due during a wait."""
 
     def __init__(self, containers: Containers, wake: Callable[[], object], is_stopping: Callable[[], bool]) -> None:
         self._containers = containers
         self._wake = wake
         self._is_stopping = is_stopping
 
-    def log(self, call: Call) -> Feed | Answer:
-        """The log of a container. Raises ApiError."""
+    def log(self, call: Call) -> StreamingResponse | Response:
+        """Return the log of a container, or 204 if its Pod is not scheduled. Raises ApiError."""
         target = call.target
         check_log_options(target.name, call.query)
-        if self._containers.is_unbound(target.namespace, target.name, call.query.get("container", "")):
-            return Answer(204, b"", "")
-        text, count = self._containers.log(target.namespace, target.name, call.query)
-        pieces = self._pieces(call, text, count, call.query.get("follow") in ("true", "1"))
-        return Feed(_limited(pieces, number(call.query, "limitBytes")) if call.query.get("limitBytes") else pieces)
+        if self._containers.is_unscheduled(target.namespace, target.name, call.query.get("container", "")):
+            return Response(204, b"", "")
+        text, line_count = self._containers.log(target.namespace, target.name, call.query)
+        chunks = self._log_chunks(call, text, line_count, call.query.get("follow") in ("true", "1"))
+        return StreamingResponse(
+            _limit_bytes(chunks, parse_log_option(call.query, "limitBytes")) if call.query.get("limitBytes") else chunks
+        )
 
-    async def _pieces(self, call: Call, text: str, count: int, follows: bool) -> AsyncIterator[bytes]:
+    async def _log_chunks(self, call: Call, text: str, line_count: int, is_following: bool) -> AsyncIterator[bytes]:
         """Yield a container's existing log, then new output while it is followed."""
         target = call.target
         yield text.encode()
         container = call.query.get("container", "")
-        while follows and not self._is_stopping():
-            is_over = self._containers.is_over(target.namespace, target.name, container)
+        while is_following and not self._is_stopping():
+            is_over = self._containers.has_terminated(target.namespace, target.name, container)
             try:
-                text, count = self._containers.log(target.namespace, target.name, call.query, count)
+                text, line_count = self._containers.log(target.namespace, target.name, call.query, line_count)
             except ApiError:
                 return
             if text:
                 yield text.encode()
             if is_over:
                 return
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(LOG_POLL_SECONDS)
             self._wake()
 
-    def refuse(self, call: Call) -> ApiError:
-        """The error for a streaming request without an upgrade. An invalid target raises its error first."""
+    def error_without_upgrade(self, call: Call) -> ApiError:
+        """Return the error for an exec, attach, port-forward or proxy request without an upgrade. Raise if its target is invalid."""
         target = call.target
         if target.subresource == "proxy":
-            self._containers.proxy(target.resource, target.namespace, target.name)
+            self._containers.check_proxy(target.resource, target.namespace, target.name)
             return no_forwarding()
         if target.subresource == "portforward":
-            self._containers.forward(target.namespace, target.name)
+            self._containers.check_port_forward(target.namespace, target.name)
             return no_forwarding()
         pod, _ = self._containers.find(target.namespace, target.name, call.query.get("container", ""))
         self._containers.check_node(pod)
         return ApiError(400, "BadRequest", "Upgrade request required")
 
     def check(self, call: Call, options: Options, is_translated: bool = True) -> None:
-        """Raise the ApiError that refuses the upgrade of an exec or attach.
+        """Raise ApiError if the upgrade of an exec or attach request must be refused.
 
-        The apiserver translates websockets of version 5, and upgrades them before it calls the kubelet: there, the kubelet's refusal
-        comes on the error channel. Any other protocol is passed through, so a container that is not running fails the handshake.
+        ``is_translated`` is True for a v5 WebSocket. Upstream's apiserver accepts that upgrade before it calls the kubelet, so a container
+        that is not running is reported later, on the error channel. It passes other protocols through to the kubelet, so there the
+        handshake fails.
         """
-        place = call.target.namespace, call.target.name, options.get("container", "")
-        pod, _ = self._containers.find(*place)
-        self._containers.locate(pod)
+        container_key = call.target.namespace, call.target.name, options.get("container", "")
+        pod, _ = self._containers.find(*container_key)
+        self._containers.node_of(pod)
         if not is_translated:
-            self._containers.find_running(*place)
+            self._containers.find_running(*container_key)
 
     async def serve(self, call: Call, options: Options, receive: Receive, send: Send) -> None:
         """Serve exec or attach on a websocket that is accepted already; ``options`` are PodExecOptions or PodAttachOptions."""
@@ -114,13 +119,14 @@ class Streams:
         await send({"type": "websocket.close", "code": 1000})
 
     async def _execute(self, call: Call, options: Options, receive: Receive, send: Send) -> dict[str, Any]:
-        """Run a command or an interactive session, and return how it ended. Raises ApiError."""
-        target, commands = call.target, options.get("command") or []
+        """Run a command or an interactive session, and return its final Status. Raises ApiError."""
+        target = call.target
+        command = options.get("command") or []
         shell = self._containers.shell(target.namespace, target.name, options.get("container", ""))
         has_terminal = bool(options.get("tty"))
-        given = Input(receive)
+        stdin = StdinReader(receive)
 
-        async def tell(outcome: Outcome) -> None:
+        async def send_output(outcome: CommandResult) -> None:
             for channel, data in ((STDOUT, outcome.stdout), (STDERR, outcome.stderr)):
                 if data and has_terminal:  # a TTY has one output channel and needs CRLF
                     channel, data = STDOUT, data.replace(b"\n", b"\r\n")
@@ -128,45 +134,46 @@ class Streams:
                     await send({"type": "websocket.send", "bytes": bytes((channel,)) + data[start : start + MESSAGE_BYTES_MAX]})
 
         has_input = bool(options.get("stdin"))
-        if not (has_input and is_session(commands)):
-            wants_input = has_input and (reads_input(commands) or shell.has_rule_that_reads(commands))
-            outcome = shell.run(commands, await given.all() if wants_input else b"")
-            await tell(outcome)
+        if not (has_input and is_session(command)):
+            wants_input = has_input and (reads_input(command) or shell.has_rule_that_reads(command))
+            outcome = shell.run(command, await stdin.read_all() if wants_input else b"")
+            await send_output(outcome)
             if not (has_input and shell.wants_session):
-                return _ending(outcome.code)
+                return _exit_status(outcome.code)
+        # An interactive session: run each line of input until the shell exits or stdin closes.
         terminal = Terminal(shell, has_terminal)
-        await tell(Outcome(terminal.prompt()))
-        while not shell.has_ended and (data := await given.next()) is not None:
+        await send_output(CommandResult(terminal.prompt()))
+        while not shell.has_ended and (data := await stdin.read()) is not None:
             self._wake()
-            await tell(terminal.take(data))
+            await send_output(terminal.take(data))
         if not has_terminal and not shell.has_ended:
-            await tell(terminal.take(b"\n"))  # a last line without a newline
-        return _ending(shell.code)
+            await send_output(terminal.take(b"\n"))  # a last line without a newline
+        return _exit_status(shell.code)
 
     async def _attach(self, call: Call, options: Options, receive: Receive, send: Send) -> None:
         """Send what the container prints from now on, until it ends or the client goes away."""
         target = call.target
         query = {"container": options.get("container", "")}
-        _, count = self._containers.log(target.namespace, target.name, query)
-        gone = asyncio.ensure_future(_until_gone(receive))
+        _, line_count = self._containers.log(target.namespace, target.name, query)
+        disconnected = asyncio.ensure_future(_wait_for_disconnect(receive))
         try:
-            while not gone.done() and not self._is_stopping():
-                text, count = self._containers.log(target.namespace, target.name, query, count)
+            while not disconnected.done() and not self._is_stopping():
+                text, line_count = self._containers.log(target.namespace, target.name, query, line_count)
                 if text:
                     await send({"type": "websocket.send", "bytes": bytes((STDOUT,)) + text.encode()})
-                if self._containers.is_over(target.namespace, target.name, query["container"]):
+                if self._containers.has_terminated(target.namespace, target.name, query["container"]):
                     return
-                await asyncio.wait([gone], timeout=LOOK_SECONDS)
+                await asyncio.wait([disconnected], timeout=LOG_POLL_SECONDS)
                 self._wake()
         finally:
-            gone.cancel()
+            disconnected.cancel()
 
 
-async def _limited(pieces: AsyncIterator[bytes], size_max: int) -> AsyncIterator[bytes]:
-    """The first bytes of a stream, which may end within a character."""
-    async for piece in pieces:
-        yield piece[:size_max]
-        size_max -= len(piece)
+async def _limit_bytes(chunks: AsyncIterator[bytes], size_max: int) -> AsyncIterator[bytes]:
+    """Yield the first ``size_max`` bytes of a stream. The cut may fall within a UTF-8 character."""
+    async for chunk in chunks:
+        yield chunk[:size_max]
+        size_max -= len(chunk)
         if size_max <= 0:
             return
 
@@ -177,8 +184,8 @@ def no_forwarding() -> ApiError:
     return ApiError(501, "NotImplemented", message)
 
 
-def _ending(code: int) -> dict[str, Any]:
-    """The Status of a command that has ended."""
+def _exit_status(code: int) -> dict[str, Any]:
+    """Return the Status object that reports a command's exit code."""
     if not code:
         return SUCCESS
     message = f"command terminated with non-zero exit code: exit status {code}"
@@ -186,14 +193,14 @@ def _ending(code: int) -> dict[str, Any]:
     return {"metadata": {}, "status": "Failure", "message": message, "reason": "NonZeroExitCode", "details": {"causes": causes}}
 
 
-class Input:
-    """The standard input of a command: what comes on its channel, until that is closed (version 5) or the client goes away."""
+class StdinReader:
+    """Reads a command's standard input from the WebSocket, until the client closes that channel (v5 only) or disconnects."""
 
     def __init__(self, receive: Receive) -> None:
         self._receive = receive
 
-    async def next(self) -> bytes | None:
-        """The next piece, None at the end."""
+    async def read(self) -> bytes | None:
+        """Return the next chunk, or None at the end of input."""
         while True:
             message = await self._receive()
             data = message.get("bytes") or (message.get("text") or "").encode()
@@ -202,10 +209,10 @@ class Input:
             if data[:1] == bytes((STDIN,)):
                 return bytes(data[1:])
 
-    async def all(self) -> bytes:
-        """Everything. Raises ApiError 413 when it is too much."""
+    async def read_all(self) -> bytes:
+        """Read to the end of input. Raises ApiError 413 if it exceeds ``WRITTEN_BYTES_MAX``."""
         parts, size = [], 0
-        while (data := await self.next()) is not None:
+        while (data := await self.read()) is not None:
             parts.append(data)
             size += len(data)
             if size > WRITTEN_BYTES_MAX:
@@ -213,6 +220,6 @@ class Input:
         return b"".join(parts)
 
 
-async def _until_gone(receive: Receive) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "websocket.disconnect":
         pass

@@ -1,11 +1,11 @@
-"""Line input for a shell session: with echo and line editing on a TTY, plain lines otherwise."""
+"""Split the input of an interactive ``kubectl exec`` session into lines for the emulated shell. On a TTY, also echo and edit them."""
 
 import codecs
 
 from kubesim.server.apiserver.exec.container_shell import Shell
-from kubesim.server.apiserver.exec.programs import Outcome
+from kubesim.server.apiserver.exec.programs import CommandResult
 
-END, INTERRUPT, RUBOUTS = "\x04", "\x03", ("\x7f", "\b")
+CTRL_D, CTRL_C, BACKSPACES = "\x04", "\x03", ("\x7f", "\b")
 
 
 class Terminal:
@@ -18,35 +18,35 @@ class Terminal:
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
 
     def prompt(self) -> bytes:
-        """What a terminal shows before a line."""
+        """Return the shell's prompt, which is empty without a TTY."""
         return f"{self._shell.directory} # ".encode() if self._has_echo else b""
 
-    def take(self, data: bytes) -> Outcome:
+    def take(self, data: bytes) -> CommandResult:
         """Process input and return the output to display."""
         stdout, stderr = b"", b""
         for character in self._decoder.decode(data):
             if character in "\r\n":
                 line, self._line = self._line, ""
-                done = self._shell.script(line)
-                stdout += self._echo("\n") + done.stdout
-                stderr += done.stderr
+                result = self._shell.script(line)
+                stdout += self._echo("\n") + result.stdout
+                stderr += result.stderr
                 if self._shell.has_ended:
                     break
                 stdout += self.prompt()
-            elif self._has_echo and character == INTERRUPT:
+            elif self._has_echo and character == CTRL_C:
                 self._line = ""
                 stdout += b"^C\n" + self.prompt()
-            elif self._has_echo and character == END:
+            elif self._has_echo and character == CTRL_D:
                 if not self._line:
                     self._shell.has_ended = True
                     break
-            elif self._has_echo and character in RUBOUTS:
+            elif self._has_echo and character in BACKSPACES:
                 stdout += b"\b \b" if self._line else b""
                 self._line = self._line[:-1]
             elif not self._has_echo or character.isprintable():
                 self._line += character
                 stdout += self._echo(character)
-        return Outcome(stdout, stderr)
+        return CommandResult(stdout, stderr)
 
     def _echo(self, text: str) -> bytes:
         return text.encode() if self._has_echo else b""

@@ -1,1 +1,1 @@
-"""Outgoing calls to webhooks and aggregated API servers."""
+"""The API server's outgoing HTTP requests, to webhooks and aggregated API servers."""

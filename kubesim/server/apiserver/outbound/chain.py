@@ -1,4 +1,7 @@
-"""A base class for chaining handlers of the apiserver's webhook calls."""
+"""A base class for intercepting the apiserver's outbound requests, such as webhook calls.
+
+``ApiServer.outside`` is the client that sends them. Interceptors wrap that client and each other, and so form a chain.
+"""
 
 from typing import Any
 
@@ -7,7 +10,11 @@ from kubesim.apiserver.server import ApiServer
 
 
 class Interposed:
-    """Replaces ``server.outside`` until ``close``. A subclass handles some calls and delegates the rest to ``others``."""
+    """Installs itself as ``server.outside`` until ``close`` is called.
+
+    A subclass handles some requests itself and passes the rest to ``others``, the client that it replaced. Attributes that it does not
+    define are also looked up there.
+    """
 
     def __init__(self, server: ApiServer) -> None:
         self.others: Outside = server.outside
@@ -19,16 +26,16 @@ class Interposed:
 
     @property
     def functions(self) -> Callables:
-        """The registered Python handlers."""
+        """The Python functions that are registered as webhooks."""
         return self.others.functions
 
     def knows(self, question: Question) -> bool:
-        """Whether a Python handler serves this request."""
+        """Whether a Python function serves the request ``question``."""
         return self.others.knows(question)
 
     def close(self) -> None:
-        """Take this out of the chain."""
-        holder, name = self._server, "outside"
-        while getattr(holder, name) is not self:
-            holder, name = getattr(holder, name), "others"
-        setattr(holder, name, self.others)
+        """Remove this interceptor from the chain, wherever it is in it."""
+        predecessor, attribute = self._server, "outside"
+        while getattr(predecessor, attribute) is not self:
+            predecessor, attribute = getattr(predecessor, attribute), "others"
+        setattr(predecessor, attribute, self.others)

@@ -1,6 +1,7 @@
-"""Convert watch events through a conversion webhook, in order and in batches.
+"""Convert the events of a custom resource's watch to the requested version, through the CRD's conversion webhook.
 
-Events that arrive during a webhook request form the next batch. A conversion failure ends the watch.
+Events keep their order, and one webhook request is in flight at a time. The events that arrive meanwhile form the next batch. A conversion
+failure ends the watch.
 
 Upstream: storage/etcd3/watcher.go (an event that cannot be decoded ends the watch with an error event).
 """
@@ -11,67 +12,69 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Suspended
 from kubesim.apiserver.server import ApiServer
-from kubesim.server.apiserver.discovery.custom_routes import Converted
+from kubesim.server.apiserver.discovery.custom_routes import WebhookView
 from kubesim.types import Object
 
-Event = tuple[str, Object]  # type, object as stored
-Shown = tuple[str, Object, Object | None]  # plus the converted object, or None if it needs no conversion
-WITHOUT = ("BOOKMARK", "ERROR")
+Event = tuple[str, Object]  # (event type, stored object)
+ConvertedEvent = tuple[str, Object, Object | None]  # the same, and the converted object or None if it needs no conversion
+UNCONVERTED_TYPES = ("BOOKMARK", "ERROR")
 
 
-class Converting:
+class ConversionQueue:
     """The conversion queue of one watch. ``on_ready`` is called when an asynchronous response arrives."""
 
-    def __init__(self, server: ApiServer, view: Converted, on_ready: Callable[[], object]) -> None:
+    def __init__(self, server: ApiServer, view: WebhookView, on_ready: Callable[[], object]) -> None:
         self._server = server
         self._view = view
         self._on_ready = on_ready
         self._waiting: list[Event] = []
-        self._asked: list[Event] = []
-        self._done: list[Shown] = []
+        self._in_flight: list[Event] = []
+        self._converted: list[ConvertedEvent] = []
         self._is_ending = False  # an error is queued, and no events may follow it
 
     @property
     def is_busy(self) -> bool:
-        """Whether a conversion is in flight."""
-        return bool(self._asked or self._done)
+        """Whether some events are being converted, or are converted but not yet returned by ``process``."""
+        return bool(self._in_flight or self._converted)
 
-    def through(self, events: Sequence[Event]) -> list[Shown]:
+    def process(self, events: Sequence[Event]) -> list[ConvertedEvent]:
         """Queue events for conversion, and return those that are already converted, in order."""
         if not self._is_ending:
             self._waiting += events
             self._is_ending = any(type_ == "ERROR" for type_, _ in events)
-            self._ask()
-        found, self._done = self._done, []
-        return found
+            self._send_batch()
+        ready, self._converted = self._converted, []
+        return ready
 
-    def _ask(self) -> None:
-        if self._asked or not self._waiting:
+    def _send_batch(self) -> None:
+        if self._in_flight or not self._waiting:
             return
-        self._asked, self._waiting = self._waiting, []
-        objects = [obj for type_, obj in self._asked if type_ not in WITHOUT]
+        self._in_flight, self._waiting = self._waiting, []
+        objects = [obj for type_, obj in self._in_flight if type_ not in UNCONVERTED_TYPES]
         view = self._view
         outcome: Any = []
         try:
             if objects:
                 outcome = self._server.go_on(view.resources.convert(view.definition, objects, view.kind.api_version), None)
-        except Suspended as pause:
-            pause.then(self._on_answer)
+        except Suspended as suspension:  # the webhook will respond later
+            suspension.then(self._on_response)
             return
         except ApiError as error:
             outcome = error
-        self._arrive(outcome)
+        self._finish_batch(outcome)
 
-    def _on_answer(self, outcome: Any) -> None:
-        self._arrive(outcome)
-        self._ask()
+    def _on_response(self, outcome: Any) -> None:
+        self._finish_batch(outcome)
+        self._send_batch()
         self._on_ready()
 
-    def _arrive(self, outcome: Any) -> None:
-        asked, self._asked = self._asked, []
+    def _finish_batch(self, outcome: Any) -> None:
+        """Record the outcome of the batch in flight, which is the list of converted objects or an ApiError."""
+        batch, self._in_flight = self._in_flight, []
         if isinstance(outcome, ApiError):
-            self._done.append(("ERROR", outcome.status, None))
-            self._is_ending, self._waiting = True, []
+            self._converted.append(("ERROR", outcome.status, None))
+            self._is_ending = True
+            self._waiting = []
             return
         objects = iter(outcome)
-        self._done += [(type_, obj, None if type_ in WITHOUT else next(objects)) for type_, obj in asked]
+        self._converted += [(type_, obj, None if type_ in UNCONVERTED_TYPES else next(objects)) for type_, obj in batch]

@@ -1,7 +1,7 @@
-"""The one place where the apiserver opens a connection to a webhook or an aggregated API, and the addresses that it refuses.
+"""Open the API server's connections to webhooks and aggregated APIs, and refuse the addresses that must not be dialled.
 
-The addresses of simulated Pods, nodes and Services may belong to real machines on the user's network. A name is resolved once and the
-checked address is the one dialled, so DNS cannot lead around the check.
+The addresses of simulated Pods, nodes and Services are refused, because they may belong to real machines on the user's network. A name is
+resolved once and the checked address is the one dialled, so a DNS record cannot bypass the check.
 """
 
 import asyncio
@@ -19,28 +19,31 @@ Address = IPv4Address | IPv6Address
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 CLUSTER_DOMAINS = (".svc", ".cluster.local")
 POD_RANGE = "10.244.0.0/16"
-SIMULATED = "this address is simulated and is never dialled; point a Service at a real server with the annotation kubesim.dev/address"
-NOT_LOOPBACK = "this is not a loopback address, and the server runs with --outbound-loopback-only"
+SIMULATED_MESSAGE = (
+    "this address is simulated and is never dialled; point a Service at a real server with the annotation kubesim.dev/address"
+)
+NOT_LOOPBACK_MESSAGE = "this is not a loopback address, and the server runs with --outbound-loopback-only"
 
 
 class Refused(ValueError):
-    """A connection that was not attempted."""
+    """Raised in place of connecting, for an address that is not allowed."""
 
 
 def is_loopback(host: str) -> bool:
     """Whether a host is known to be loopback without a DNS lookup."""
-    address = _address(host)
+    address = _parse_address(host)
     return address.is_loopback if address else host.lower().rstrip(".") == "localhost"
 
 
 class Dialer:
-    """Opens connections.
+    """Opens TCP and TLS connections.
 
     Args:
         objects: Lists the stored objects of a resource.
-        runs_kubelets: Every node is simulated. Otherwise only those that a simulated kubelet has registered.
-        loopback_only: Refuse everything but loopback, DNS lookups included.
-        reserved: More simulated addresses or networks.
+        runs_kubelets: If True, all nodes and Pods count as simulated. Otherwise only the nodes that a simulated kubelet registered do, and
+            their Pods.
+        loopback_only: Refuse every host but loopback, without a DNS lookup.
+        reserved: Further addresses or networks that count as simulated.
     """
 
     def __init__(
@@ -49,7 +52,7 @@ class Dialer:
         self._objects = objects
         self._runs_kubelets = runs_kubelets
         self._loopback_only = loopback_only
-        self._reserved = (POOL, *reserved, *([POD_RANGE] if runs_kubelets else []))
+        self._reserved = (POOL, *reserved, *([POD_RANGE] if runs_kubelets else []))  # POOL has the IPs of simulated load balancers
 
     async def __call__(self, host: str, port: int, context: ssl.SSLContext | None, server_name: str | None) -> Connection:
         """Connect to the first address of a host that accepts. Raises Refused, OSError."""
@@ -57,9 +60,9 @@ class Dialer:
             raise Refused(f"dial tcp: address {port}: invalid port")
         self._check(host, port)
         addresses = [host]
-        if _address(host) is None:
+        if _parse_address(host) is None:
             found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            addresses = [str(each[4][0]) for each in found]
+            addresses = [str(socket_address[0]) for *_, socket_address in found]
             for address in addresses:
                 self._check(address, port)
         errors = []
@@ -74,15 +77,15 @@ class Dialer:
 
     def _check(self, host: str, port: int) -> None:
         if not is_loopback(host) and (self._loopback_only or self._is_simulated(host)):
-            raise Refused(f"dial tcp {host}:{port}: {NOT_LOOPBACK if self._loopback_only else SIMULATED}")
+            raise Refused(f"dial tcp {host}:{port}: {NOT_LOOPBACK_MESSAGE if self._loopback_only else SIMULATED_MESSAGE}")
 
     def _is_simulated(self, host: str) -> bool:
-        address = _address(host)
+        address = _parse_address(host)
         if address is None:
             return host.lower().rstrip(".").endswith(CLUSTER_DOMAINS)
-        return any(address in network for network in map(_network, self._simulated()) if network is not None)
+        return any(address in network for network in map(_parse_network, self._simulated_addresses()) if network is not None)
 
-    def _simulated(self) -> Iterator[str]:
+    def _simulated_addresses(self) -> Iterator[str]:
         """Every simulated address and network. O(nodes + Pods)."""
         yield from self._reserved
         for each in self._objects("servicecidrs.networking.k8s.io"):
@@ -99,7 +102,8 @@ class Dialer:
                 yield (pod.get("status") or {}).get("podIP", "")
 
 
-def _address(host: str) -> Address | None:
+def _parse_address(host: str) -> Address | None:
+    """Parse an IP address, unwrapping an IPv4-mapped one. Return None for a host name."""
     try:
         address = ip_address(host)
     except ValueError:
@@ -108,7 +112,7 @@ def _address(host: str) -> Address | None:
 
 
 @lru_cache(1 << 16)
-def _network(text: str) -> IPv4Network | IPv6Network | None:
+def _parse_network(text: str) -> IPv4Network | IPv6Network | None:
     try:
         return ip_network(text, strict=False)
     except ValueError:

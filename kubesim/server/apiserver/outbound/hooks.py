@@ -1,7 +1,7 @@
-"""The HTTP client with which ``kubesim serve`` calls webhooks and aggregated APIs.
+"""The client with which ``kubesim serve`` calls webhooks and aggregated APIs. It implements the apiserver's ``OutboundClient`` over HTTP.
 
-A Service resolves to its ``kubesim.dev/address`` annotation (simulated Pods do not listen), else to its external name, else to an endpoint.
-Python handlers can replace a remote server, as in an in-process cluster.
+A Service resolves to its ``kubesim.dev/address`` annotation, else to its external name, else to an endpoint. The annotation exists because
+simulated Pods do not listen on any port. A registered Python function can stand in for a remote server, as in an in-process cluster.
 
 Upstream: apiserver/pkg/util/webhook/client.go, kube-aggregator/pkg/apiserver/resolvers.go, client-go/transport (the front proxy's headers).
 """
@@ -17,21 +17,32 @@ from kubesim.apiserver.dynamic.simulated import ADDRESS
 from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
-from kubesim.server.apiserver.outbound.connections import Dial, Exchange, Headers, address_of, exchange, go_words, trusting
+from kubesim.server.apiserver.outbound.connections import (
+    Dial,
+    Headers,
+    HttpRequest,
+    address_of,
+    client_tls_context,
+    fetch,
+    go_error_message,
+)
 from kubesim.server.apiserver.outbound.dialer import Dialer
 
 HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # allowed in a header name besides letters and digits
 
 
-class Unresolved(ValueError):
+class UnresolvedService(ValueError):
     """A Service that resolves to no address."""
 
 
 class HttpHooks:
-    """Sends webhook requests over HTTP. ``wake`` advances the kernel's clock before a response is delivered.
+    """Sends the apiserver's outbound requests. In each method, ``question`` is the request.
 
-    ``pair`` is the client certificate and key for aggregated APIs. ``pods`` responds for simulated Pods, which cannot be dialled; it is
-    None if Pods are real.
+    Args:
+        server: The apiserver, in which Services are looked up.
+        wake: Lets the simulation catch up with its clock. It is called before a reply is delivered.
+        pair: The paths of the client certificate and key for aggregated APIs.
+        pods: Python functions that respond in place of simulated Pods, which cannot be dialled. None if Pods are not simulated.
     """
 
     def __init__(
@@ -41,8 +52,8 @@ class HttpHooks:
         self._functions = server.outside.functions
         self._server = server
         self._wake = wake
-        self._pair = pair
-        self._pods = pods
+        self._client_certificate = pair
+        self._pod_functions = pods
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
@@ -50,29 +61,30 @@ class HttpHooks:
         """The Python functions that stand in for remote servers."""
         return self._functions
 
-    def _answering(self, question: Question) -> Callables | None:
+    def _functions_for(self, question: Question) -> Callables | None:
+        """Return the registry whose Python function serves a request, or None if it must go over the network."""
         if self._functions.knows(question):
             return self._functions
-        if self._pods is not None and question.service is not None and self._pods.knows(question):
+        if self._pod_functions is not None and question.service is not None and self._pod_functions.knows(question):
             try:
-                resolved(self._server, *question.service, True)
-            except Unresolved:
-                return self._pods
+                service_address(self._server, *question.service, simulates_pods=True)
+            except UnresolvedService:
+                return self._pod_functions
         return None
 
     def knows(self, question: Question) -> bool:
-        """Whether a Python handler serves this request, so that no connection is needed."""
-        return self._answering(question) is not None
+        """Whether a Python function serves this request, so that no connection is needed."""
+        return self._functions_for(question) is not None
 
     def ask(self, question: Question) -> Reply | None:
-        """A Python handler's synchronous reply, or None if the request must go over the network (``ask_later``)."""
-        functions = self._answering(question)
+        """Return the reply at once if a Python function serves the request. Otherwise return None; the caller then uses ``ask_later``."""
+        functions = self._functions_for(question)
         return None if functions is None else functions.ask(question)
 
     def ask_later(self, question: Question, done: Done) -> None:
         """Send the request asynchronously. ``done`` gets the reply within the request's timeout."""
         loop = asyncio.get_running_loop()
-        functions = self._answering(question)
+        functions = self._functions_for(question)
         if functions is not None:
             functions.ask_later(question, done)
             loop.call_soon(self._wake)
@@ -82,28 +94,29 @@ class HttpHooks:
         task.add_done_callback(self._tasks.discard)
 
     async def _post(self, question: Question, done: Done) -> None:
-        reply = await post(question, lambda: self.prepared(question))
+        reply = await post(question, lambda: self.build_http_request(question))
         self._wake()
         done(reply)
 
-    def prepared(self, question: Question, headers: Headers | None = None) -> Exchange:
-        """Build the HTTP request for a webhook call. Raises ValueError, Unresolved."""
-        address = (
-            address_of(question.url) if question.service is None else resolved(self._server, *question.service, self._pods is not None)
-        )
-        return prepare(question, address, self.dialer, headers, None if question.user is None else self._pair)
+    def build_http_request(self, question: Question, headers: Headers | None = None) -> HttpRequest:
+        """Resolve a request's address and build the HTTP request. Raises ValueError, UnresolvedService."""
+        if question.service is None:
+            address = address_of(question.url)
+        else:
+            address = service_address(self._server, *question.service, simulates_pods=self._pod_functions is not None)
+        return prepare(question, address, self.dialer, headers, None if question.user is None else self._client_certificate)
 
 
-async def post(question: Question, request: Callable[[], Exchange]) -> Reply:
-    """Send a request and return the reply, or the failure, within the webhook's timeout."""
+async def post(question: Question, request: Callable[[], HttpRequest]) -> Reply:
+    """Send the HTTP request that ``request()`` builds for ``question``. Return the reply, or the failure, within its timeout."""
     try:
         async with asyncio.timeout(question.timeout_ns / SECOND):
-            received = await exchange(request())
+            response = await fetch(request())
     except TimeoutError:
         return Reply(failure=DEADLINE)
     except Exception as error:  # the waiting write must always get a reply
-        return Reply(failure=go_words(error, question.url, server_name(question)))
-    return Reply(received.status, received.body)
+        return Reply(failure=go_error_message(error, question.url, server_name(question)))
+    return Reply(response.status, response.body)
 
 
 def prepare(
@@ -113,10 +126,14 @@ def prepare(
     headers: Headers | None = None,
     pair: tuple[str, str] | None = None,
     checks_time: bool = True,
-) -> Exchange:
-    """Build the HTTP request for a webhook call. A bytes body is sent unchanged. Raises ValueError."""
+) -> HttpRequest:
+    """Build the HTTP request for the outbound request ``question``. Raises ValueError.
+
+    A body of bytes is sent unchanged, and any other as JSON. ``headers`` replaces the default headers. ``pair`` names the client's
+    certificate and key files. Without ``checks_time``, the validity period of the server's certificate is ignored.
+    """
     is_tls = urlsplit(question.url).scheme == "https"
-    context = trusting(question.authority, question.is_insecure, pair, checks_time) if is_tls else None
+    context = client_tls_context(question.authority, question.is_insecure, pair, checks_time) if is_tls else None
     if headers is None:
         headers = [("Accept", "application/json, */*"), ("User-Agent", "kube-apiserver-admission")]
         if question.body is not None:
@@ -126,13 +143,14 @@ def prepare(
     body = b"" if question.body is None else question.body
     if not isinstance(body, bytes):
         body = orjson.dumps(body, option=orjson.OPT_SORT_KEYS)
-    return Exchange(question.method, question.url, headers, body, address, server_name(question), context, dial)
+    return HttpRequest(question.method, question.url, headers, body, address, server_name(question), context, dial)
 
 
 def server_name(question: Question) -> str:
     """The name for which the server's certificate must be valid."""
     if question.service is not None:
-        return f"{question.service[1]}.{question.service[0]}.svc"
+        namespace, name, _ = question.service
+        return f"{name}.{namespace}.svc"
     return urlsplit(question.url).hostname or ""
 
 
@@ -147,26 +165,28 @@ def identity_headers(user: Mapping[str, Any]) -> Headers:
     return [(name, value.encode().decode("latin-1")) for name, value in found]
 
 
-def resolved(server: ApiServer, namespace: str, name: str, port: int, simulates_pods: bool = False) -> tuple[str, int]:
-    """Resolve a Service's port to an address. Raises Unresolved."""
+def service_address(server: ApiServer, namespace: str, name: str, port: int, simulates_pods: bool = False) -> tuple[str, int]:
+    """Resolve a Service's port to (host, port). With ``simulates_pods``, Pod endpoints are skipped. Raises UnresolvedService."""
     service = server.peek("services", namespace, name)
     if service is None:
-        raise Unresolved(f'service "{name}" not found')
-    spec, given = service["spec"], (service["metadata"].get("annotations") or {}).get(ADDRESS, "")
-    if given:
-        host, _, number = given.rpartition(":")
-        return host.strip("[]") or given, int(number) if host and number.isdecimal() else port
+        raise UnresolvedService(f'service "{name}" not found')
+    spec = service["spec"]
+    annotation = (service["metadata"].get("annotations") or {}).get(ADDRESS, "")  # HOST or HOST:PORT
+    if annotation:
+        host, _, port_text = annotation.rpartition(":")
+        has_port = host and port_text.isdecimal()
+        return host.strip("[]") or annotation, int(port_text) if has_port else port
     if spec.get("type") == "ExternalName":
         return spec["externalName"], port
-    wanted = next((each for each in spec.get("ports") or () if each["port"] == port), None)
-    if wanted is None:
-        raise Unresolved(f'no service port {port} found for service "{name}"')
-    for piece in server.peek_all("endpointslices.discovery.k8s.io", namespace):
-        if (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name") != name:
+    service_port = next((each for each in spec.get("ports") or () if each["port"] == port), None)
+    if service_port is None:
+        raise UnresolvedService(f'no service port {port} found for service "{name}"')
+    for endpoint_slice in server.peek_all("endpointslices.discovery.k8s.io", namespace):
+        if (endpoint_slice["metadata"].get("labels") or {}).get("kubernetes.io/service-name") != name:
             continue
-        numbers = [each["port"] for each in piece.get("ports") or () if each.get("name", "") == wanted.get("name", "")]
-        for each in piece.get("endpoints") or ():
+        target_ports = [each["port"] for each in endpoint_slice.get("ports") or () if each.get("name", "") == service_port.get("name", "")]
+        for each in endpoint_slice.get("endpoints") or ():
             is_listening = not simulates_pods or (each.get("targetRef") or {}).get("kind") != "Pod"
-            if numbers and is_listening and (each.get("conditions") or {}).get("ready") is not False:
-                return each["addresses"][0], numbers[0]
-    raise Unresolved(f"dial tcp {spec.get('clusterIP', '')}:{port}: connect: connection refused")
+            if target_ports and is_listening and (each.get("conditions") or {}).get("ready") is not False:
+                return each["addresses"][0], target_ports[0]
+    raise UnresolvedService(f"dial tcp {spec.get('clusterIP', '')}:{port}: connect: connection refused")

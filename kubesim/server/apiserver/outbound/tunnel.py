@@ -1,6 +1,6 @@
-"""Proxy WebSockets to the streaming subresources of aggregated APIs.
+"""Proxy a client's WebSocket to an aggregated API server (the backend), for its streaming subresources.
 
-SPDY connections also come here, because the application sees them as WebSockets.
+The client's side is the ASGI ``receive`` and ``send``. SPDY connections also come here, because the application sees them as WebSockets.
 
 Upstream: apimachinery/pkg/util/proxy/upgradeaware.go.
 """
@@ -25,12 +25,13 @@ from wsproto.events import (
     TextMessage,
 )
 
-from kubesim.server.apiserver.outbound.connections import READ_BYTES, Exchange, Headers, dialled
+from kubesim.server.apiserver.outbound.connections import READ_BYTES, Headers, HttpRequest, connect
 
 Receive = Callable[[], Awaitable[MutableMapping[str, Any]]]
 Send = Callable[[MutableMapping[str, Any]], Awaitable[None]]
-HANDSHAKE = "sec-websocket-"
-GONE, BROKEN = 1006, 1011  # the close code of an abnormal closure, and the one relayed to the other side
+HANDSHAKE_HEADER_PREFIX = "sec-websocket-"
+# WebSocket close codes. The first may not be sent in a frame, so the client gets the second in its place.
+ABNORMAL_CLOSURE, INTERNAL_ERROR = 1006, 1011
 
 
 class Tunnel:
@@ -40,86 +41,87 @@ class Tunnel:
         self._reader = reader
         self._writer = writer
         self._socket = WSConnection(ConnectionType.CLIENT)
-        self._heard: deque[Event] = deque()
+        self._backend_events: deque[Event] = deque()
 
-    async def serve(self, asked: Exchange, protocols: Sequence[str], receive: Receive, send: Send) -> int:
+    async def serve(self, request: HttpRequest, protocols: Sequence[str], receive: Receive, send: Send) -> int:
         """Forward the handshake, then relay messages until either side closes. Returns the handshake's HTTP status."""
-        parts = urlsplit(asked.url)
-        headers = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in _without_handshake(asked.headers)]
+        parts = urlsplit(request.url)
+        headers = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in _without_handshake(request.headers)]
         target = f"{parts.path}?{parts.query}" if parts.query else parts.path
-        self._say(Request(host=parts.netloc, target=target, subprotocols=list(protocols), extra_headers=headers))
-        answer = await self._next()
-        if isinstance(answer, RejectConnection):
-            await self._refuse(answer, send)
-            return answer.status_code
-        assert isinstance(answer, AcceptConnection), f"{answer} is not a handshake response"
-        await send({"type": "websocket.accept", "subprotocol": answer.subprotocol})
-        up, down = asyncio.ensure_future(self._upwards(receive)), asyncio.ensure_future(self._downwards(send))
+        self._send_to_backend(Request(host=parts.netloc, target=target, subprotocols=list(protocols), extra_headers=headers))
+        handshake = await self._next_event()
+        if isinstance(handshake, RejectConnection):
+            await self._relay_rejection(handshake, send)
+            return handshake.status_code
+        assert isinstance(handshake, AcceptConnection), f"{handshake} is not a handshake response"
+        await send({"type": "websocket.accept", "subprotocol": handshake.subprotocol})
+        to_backend = asyncio.ensure_future(self._relay_to_backend(receive))
+        to_client = asyncio.ensure_future(self._relay_to_client(send))
         try:
-            await asyncio.wait((up, down), return_when=asyncio.FIRST_COMPLETED)
-            is_broken = down.done() and down.exception() is not None
+            await asyncio.wait((to_backend, to_client), return_when=asyncio.FIRST_COMPLETED)
+            has_failed = to_client.done() and to_client.exception() is not None
         finally:
-            up.cancel()
-            down.cancel()
-            await asyncio.gather(up, down, return_exceptions=True)
-        if is_broken:
-            await send({"type": "websocket.close", "code": BROKEN})
+            to_backend.cancel()
+            to_client.cancel()
+            await asyncio.gather(to_backend, to_client, return_exceptions=True)
+        if has_failed:
+            await send({"type": "websocket.close", "code": INTERNAL_ERROR})
         return 101
 
-    def _say(self, event: Event) -> None:
+    def _send_to_backend(self, event: Event) -> None:
         self._writer.write(self._socket.send(event))
 
-    async def _next(self) -> Event:
+    async def _next_event(self) -> Event:
         """The next event from the backend."""
-        while not self._heard:
+        while not self._backend_events:
             self._socket.receive_data(await self._reader.read(READ_BYTES) or None)
-            self._heard.extend(self._socket.events())
-        return self._heard.popleft()
+            self._backend_events.extend(self._socket.events())
+        return self._backend_events.popleft()
 
-    async def _refuse(self, answer: RejectConnection, send: Send) -> None:
-        headers = [(name, value) for name, value in answer.headers if name.lower() in (b"content-type", b"content-length")]
-        await send({"type": "websocket.http.response.start", "status": answer.status_code, "headers": headers})
-        body, is_over = b"", not answer.has_body
+    async def _relay_rejection(self, handshake: RejectConnection, send: Send) -> None:
+        headers = [(name, value) for name, value in handshake.headers if name.lower() in (b"content-type", b"content-length")]
+        await send({"type": "websocket.http.response.start", "status": handshake.status_code, "headers": headers})
+        body, is_over = b"", not handshake.has_body
         while not is_over:
-            event = await self._next()
+            event = await self._next_event()
             if isinstance(event, RejectData):
                 body, is_over = body + event.data, event.body_finished
         await send({"type": "websocket.http.response.body", "body": body})
 
-    async def _upwards(self, receive: Receive) -> None:
+    async def _relay_to_backend(self, receive: Receive) -> None:
         while (message := await receive())["type"] == "websocket.receive":
             data = message.get("bytes")
-            self._say(TextMessage(data=message["text"]) if data is None else BytesMessage(data=data))
+            self._send_to_backend(TextMessage(data=message["text"]) if data is None else BytesMessage(data=data))
             await self._writer.drain()
-        self._say(CloseConnection(code=message.get("code") or 1000))
+        self._send_to_backend(CloseConnection(code=message.get("code") or 1000))
 
-    async def _downwards(self, send: Send) -> None:
+    async def _relay_to_client(self, send: Send) -> None:
         parts: list[Any] = []
         while True:
-            event = await self._next()
+            event = await self._next_event()
             if isinstance(event, Message):
                 parts.append(event.data)
                 if event.message_finished:
-                    whole = parts[0][:0].join(parts)
-                    await send({"type": "websocket.send", "text" if isinstance(whole, str) else "bytes": whole})
+                    payload = parts[0][:0].join(parts)  # the empty slice is "" or b"", to match the parts
+                    await send({"type": "websocket.send", "text" if isinstance(payload, str) else "bytes": payload})
                     parts = []
             elif isinstance(event, Ping):
-                self._say(event.response())
+                self._send_to_backend(event.response())
             elif isinstance(event, CloseConnection):
-                code = BROKEN if event.code == GONE else event.code
+                code = INTERNAL_ERROR if event.code == ABNORMAL_CLOSURE else event.code
                 await send({"type": "websocket.close", "code": code, "reason": event.reason or ""})
                 return
 
 
 def _without_handshake(headers: Headers) -> Headers:
     """The headers without the WebSocket handshake ones, because the backend gets a separate handshake."""
-    return [(name, value) for name, value in headers if not name.lower().startswith(HANDSHAKE)]
+    return [(name, value) for name, value in headers if not name.lower().startswith(HANDSHAKE_HEADER_PREFIX)]
 
 
-async def tunnel(asked: Exchange, protocols: Sequence[str], receive: Receive, send: Send) -> int:
+async def tunnel(request: HttpRequest, protocols: Sequence[str], receive: Receive, send: Send) -> int:
     """Proxy a client's WebSocket to a backend and return the HTTP status. Raises one of ``connections.FAILURES``."""
-    reader, writer = await dialled(asked)
+    reader, writer = await connect(request)
     try:
-        return await Tunnel(reader, writer).serve(asked, protocols, receive, send)
+        return await Tunnel(reader, writer).serve(request, protocols, receive, send)
     finally:
         writer.close()

@@ -1,1 +1,1 @@
-"""Durable storage: the data directory and external etcd servers."""
+"""Persistent storage for ``kubesim serve``: either a local data directory or external etcd servers."""

@@ -1,7 +1,8 @@
-"""``--data-dir``: every change of the store is on disk before its writer gets a response.
+"""Persist the store of ``kubesim serve --data-dir`` as a snapshot and a write-ahead log, and restore it at the next start.
 
-Changes are logged in batches, each with the cluster's time, and concurrent writers share a sync. Once the log is longer than
-``LOG_BYTES_MAX`` and than the last snapshot, a new snapshot replaces it. docs/guides/serve.md describes the format.
+Every change is on disk before its writer gets a response. Changes are logged in batches, each with the cluster's time, and concurrent
+writers share one fsync. Once the log is longer than both ``LOG_BYTES_MAX`` and the last snapshot, a new snapshot replaces it.
+docs/guides/serve.md describes the format.
 """
 
 import asyncio
@@ -27,20 +28,20 @@ from kubesim.server.apiserver.storage import legacy
 from kubesim.server.datadir.directory import BadDataDir, Directory
 from kubesim.server.datadir.log import SegmentLog
 
-FORMAT = 1
-BATCH = 17  # record type; those below 16 are etcd's
+FORMAT_VERSION = 1
+BATCH_RECORD_TYPE = 17  # the types below 16 are used by etcd's log
 LOG_BYTES_MAX = 64 << 20
 RETRY_SECONDS = 0.5
 BadJournal = BadDataDir
 
 
-class Saved(NamedTuple):
-    """What a directory holds: a snapshot's records and revision, the changes since, and the last time logged."""
+class SavedState(NamedTuple):
+    """The content of a data directory: the last snapshot, and the changes that were logged after it."""
 
-    records: list[Any]
-    revision: int
-    changes: list[Any]
-    time_ns: int
+    records: list[Any]  # the snapshot: [key, value, create revision, mod revision, version, lease, index within the revision]
+    revision: int  # the snapshot's revision
+    changes: list[Any]  # [revision, key, lease, value, is_delete]
+    time_ns: int  # the latest cluster time that was saved
 
     @property
     def last_revision(self) -> int:
@@ -49,36 +50,41 @@ class Saved(NamedTuple):
 
 
 class Journal:
-    """The log of one store: ``read``, ``restore``, then ``attach``. Each raises BadDataDir or OSError."""
+    """Persists one store in a data directory, which it locks until ``close``.
+
+    At startup, call ``read``, then ``restore`` if there was anything to read, and then ``attach``. Each raises BadDataDir or OSError.
+    """
 
     def __init__(self, directory: Path, files: FileSystem | None = None) -> None:
-        self.error: OSError | None = None  # of the last write, until a retry succeeds
+        self.error: OSError | None = None  # the error of the last write, until a retry succeeds
         self._directory = Directory(directory, files)
         self._directory.open()
         self._log = SegmentLog(self._directory)
         self._executor = ThreadPoolExecutor(1, "journal")
         self._pending: list[wal.Record] = []
-        self._waiting: list[asyncio.Future[OSError | None]] = []
+        self._waiters: list[asyncio.Future[OSError | None]] = []
         self._has_work = asyncio.Event()
         self._writer: asyncio.Task[None] | None = None
 
-    def read(self) -> Saved | None:
-        """What the directory holds, or None for a new one."""
+    def read(self) -> SavedState | None:
+        """Read the directory, upgrading an old format first. Return None if it is new."""
         directory = self._directory
-        legacy.upgrade(directory, lambda *content: directory.save_snapshot(*_snapshot(*content)))
+        legacy.upgrade(directory, lambda *content: directory.save_snapshot(*_encode_snapshot(*content)))
         if not directory.snapshots():
             if directory.segments():
                 raise BadDataDir(f"{directory.path} has a log but no snapshot")
             return None
         snapshot = loads(directory.read_snapshot(directory.snapshots()[-1][1]))
-        if snapshot["format"] > FORMAT:
-            raise BadDataDir(f"{directory.path} was written by a newer version (format {snapshot['format']}); this one reads {FORMAT}")
+        if snapshot["format"] > FORMAT_VERSION:
+            raise BadDataDir(
+                f"{directory.path} was written by a newer version (format {snapshot['format']}); this one reads {FORMAT_VERSION}"
+            )
         batches = [loads(record.payload) for record in self._log.replay()]
         changes = [change for batch in batches for change in batch["changes"] if change[0] > snapshot["revision"]]
-        return Saved(snapshot["records"], snapshot["revision"], changes, max(each["time"] for each in (snapshot, *batches)))
+        return SavedState(snapshot["records"], snapshot["revision"], changes, max(each["time"] for each in (snapshot, *batches)))
 
-    def restore(self, saved: Saved, state: State, now_ns: int) -> None:
-        """Fill a fresh store."""
+    def restore(self, saved: SavedState, state: State, now_ns: int) -> None:
+        """Load the saved keys into the empty etcd state ``state``, and grant their etcd leases anew."""
         records = [record_of(key.encode(), *rest) for key, *rest in saved.records]
         records.sort(key=lambda record: (record.mod_revision, record.sub))
         state.load(StateDump(records, saved.revision, saved.revision, [], None), now_ns)
@@ -88,48 +94,53 @@ class Journal:
                 raise BadDataDir(f"{self._directory.wal} is damaged: revision {revision} follows {store.revision}")
             store.begin()
             for _, key, lease, value, is_delete in changes:
-                store.delete(key.encode()) if is_delete else store.put(key.encode(), value, lease)
+                if is_delete:
+                    store.delete(key.encode())
+                else:
+                    store.put(key.encode(), value, lease)
             store.commit()
         leases: dict[int, list[bytes]] = {}
         for kv in store.range(b"\0", b"\0").kvs:
             if kv.lease:
                 leases.setdefault(kv.lease, []).append(kv.key)
-        ttl = EVENT_TTL_SECONDS + LONGER_SECONDS
+        ttl = EVENT_TTL_SECONDS + LONGER_SECONDS  # the remaining time is not saved, so each lease gets the full TTL of an Event's
         state.leases.load([LeaseRecord(lease, ttl, tuple(keys)) for lease, keys in sorted(leases.items())], now_ns)
 
     def attach(self, store: RevisionStore, kernel: Kernel | None = None) -> None:
-        """Log the changes of a store from now on, with the kernel's time."""
+        """Start logging the changes of a store. Each batch is stamped with the time of ``kernel``, the simulation's clock."""
         self._store, self._kernel = store, kernel or Kernel()
-        self._seen = self._durable = store.revision
+        self._queued_revision = self._durable_revision = store.revision
         if not self._directory.snapshots():
-            self._directory.save_snapshot(*self._capture())
+            self._directory.save_snapshot(*self._take_snapshot())
         self._log.rotate()
-        store.before_compact(self._drain)
+        store.before_compact(self._queue_changes)
         self._listener = store.on_change(self._has_work.set)
-        self._listener.arm()
-        self._writer = asyncio.get_running_loop().create_task(self._run())
+        self._listener.arm()  # the listener fires once per ``arm``
+        self._writer = asyncio.get_running_loop().create_task(self._write_forever())
 
     async def durable(self, revision: int | None = None) -> None:
-        """Wait until a revision is on disk; without one, everything up to now and the time itself. Raises OSError."""
-        if revision is None or revision > self._durable:
-            self._waiting.append(asyncio.get_running_loop().create_future())
+        """Wait until ``revision`` is on disk. With None, wait for all changes so far and the current time. Raises OSError."""
+        if revision is None or revision > self._durable_revision:
+            self._waiters.append(asyncio.get_running_loop().create_future())
             self._has_work.set()
-            if error := await self._waiting[-1]:
+            if error := await self._waiters[-1]:
                 raise OSError(error.errno, error.strerror)
 
-    async def _run(self) -> None:
+    async def _write_forever(self) -> None:
         loop = asyncio.get_running_loop()
         while await self._has_work.wait():
             self._has_work.clear()
             self._listener.arm()
-            self._drain()
-            waiting, self._waiting, revision = self._waiting, [], self._seen
+            self._queue_changes()
+            waiters, self._waiters = self._waiters, []
+            revision = self._queued_revision
             try:
-                await loop.run_in_executor(self._executor, self._write)
-                self._durable, self.error = revision, None
+                await loop.run_in_executor(self._executor, self._write_pending)
+                self._durable_revision = revision
+                self.error = None
             except OSError as error:
                 self.error = error
-            for future in waiting:
+            for future in waiters:
                 if not future.done():
                     future.set_result(self.error)
             if self.error is not None:
@@ -138,23 +149,27 @@ class Journal:
             elif self._log.total_bytes > LOG_BYTES_MAX:
                 with contextlib.suppress(OSError):  # the log still has everything
                     if self._log.total_bytes > self._directory.snapshot_bytes():
-                        await loop.run_in_executor(self._executor, self._replace_log, *self._capture())
+                        await loop.run_in_executor(self._executor, self._replace_log, *self._take_snapshot())
 
-    def _drain(self) -> None:
-        """Queue a record of what is new in the store. O(changes)."""
-        rows = [[each.revision, each.key.decode(), each.lease, each.value, each.is_delete] for each in self._store.changes(self._seen)]
-        self._pending.append(wal.Record(BATCH, _encode({"time": self._kernel.now_ns, "changes": rows})))
-        self._seen = self._store.revision
+    def _queue_changes(self) -> None:
+        """Queue one log record with the store's changes since the last call. O(changes)."""
+        rows = [
+            [each.revision, each.key.decode(), each.lease, each.value, each.is_delete]
+            for each in self._store.changes(self._queued_revision)
+        ]
+        self._pending.append(wal.Record(BATCH_RECORD_TYPE, _encode({"time": self._kernel.now_ns, "changes": rows})))
+        self._queued_revision = self._store.revision
 
-    def _write(self) -> None:
+    def _write_pending(self) -> None:
         records = self._pending[:]  # the event loop may append more meanwhile
         self._log.append(records)
         del self._pending[: len(records)]
 
-    def _capture(self) -> tuple[int, bytes]:
+    def _take_snapshot(self) -> tuple[int, bytes]:
+        """Return the store's revision and its encoded snapshot."""
         kvs = self._store.range(b"\0", b"\0").kvs
         records = [[kv.key.decode(), kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.sub] for kv in kvs]
-        return _snapshot(records, self._store.revision, self._kernel.now_ns)
+        return _encode_snapshot(records, self._store.revision, self._kernel.now_ns)
 
     def _replace_log(self, revision: int, snapshot: bytes) -> None:
         self._log.total_bytes = 0
@@ -163,23 +178,23 @@ class Journal:
         self._directory.prune(self._log.number)
 
     def close(self) -> None:
-        """Write what is left and unlock the directory."""
+        """Write the remaining changes and unlock the directory."""
         self._executor.shutdown(wait=True)
         if self._writer is not None:
             self._writer.cancel()
             with contextlib.suppress(OSError):
-                self._drain()
-                self._write()
+                self._queue_changes()
+                self._write_pending()
         self._log.close()
         self._directory.close()
 
 
-def _snapshot(records: list[Any], revision: int, time_ns: int) -> tuple[int, bytes]:
-    return revision, _encode({"format": FORMAT, "revision": revision, "time": time_ns, "records": records})
+def _encode_snapshot(records: list[Any], revision: int, time_ns: int) -> tuple[int, bytes]:
+    return revision, _encode({"format": FORMAT_VERSION, "revision": revision, "time": time_ns, "records": records})
 
 
 def _encode(document: Any) -> bytes:
     try:
         return orjson.dumps(document, option=orjson.OPT_NON_STR_KEYS)
-    except orjson.JSONEncodeError:  # a sum beyond 64 bits, or an object from Python code: one odd value must not stop the log
+    except orjson.JSONEncodeError:  # an integer beyond 64 bits, or a non-JSON object from Python code, must not stop the log
         return json.dumps(document, default=str, skipkeys=True).encode()
