@@ -1,1 +1,1 @@
-"""Studies: replay a trace, sweep a function over a grid and seeds, and compare variants of a cluster."""
+"""Experiments on simulated clusters: replay a trace of jobs, sweep a function over parameters and seeds, and compare cluster variants."""

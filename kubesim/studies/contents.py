@@ -1,4 +1,7 @@
-"""What ``run``, ``explain`` and the studies put into a new cluster: manifests, generated Deployments, faults and demand."""
+"""The inputs that are applied to a new cluster: manifests, generated Deployments, a fault scenario, and demand (load over time).
+
+The commands ``kubesim run`` and ``kubesim explain`` use this module, and so do the functions ``replay`` and ``compare``.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -11,31 +14,32 @@ from kubesim.types import Object
 from kubesim.workload import generators, sources
 from kubesim.workload.manifests import Manifest
 
-if TYPE_CHECKING:  # a direct replay imports nothing of a cluster
+if TYPE_CHECKING:  # a trace replay that runs only the scheduler must not pay for importing the cluster
     from kubesim.cluster.cluster import Cluster
     from kubesim.studies.demand import DemandTable
 
-TIMEOUT = "24h"  # of a run that is given no length
+TIMEOUT = "24h"  # the virtual time limit of a run whose length is not given
 
 
 @dataclass
 class Contents:
-    """The files are read once, and can be applied to any number of clusters."""
+    """The parsed inputs. The files are read once, and can then be applied to any number of clusters."""
 
     manifest: Manifest | None = None
-    pods: int = 0
-    faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file
+    pods: int = 0  # how many Pods to generate, as Deployments
+    faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file name
     create_namespaces: bool = False
     warnings: list[str] = field(default_factory=list)
     demand: "DemandTable | None" = None
 
     @classmethod
     def read(cls, manifests: Any, pods: int, faults: str | Path | None, recursive: bool, create_namespaces: bool) -> Self:
-        """Read the manifests as one, and the file of faults. Raises ValueError."""
+        """Read and merge the manifests, and read the file of faults. Raises ValueError for invalid input."""
         manifest = sources.load(manifests, render=render, recursive=recursive) if manifests else None
         flags = {"--recursive": recursive, "--create-namespaces": create_namespaces}
         unused = [f"{flag}: has no effect without a MANIFEST" for flag, is_given in flags.items() if is_given and not manifests]
-        return cls(manifest, pods, None if faults is None else (read_text(faults), str(faults)), create_namespaces, unused)
+        scenario = None if faults is None else (read_text(faults), str(faults))
+        return cls(manifest, pods, scenario, create_namespaces, warnings=unused)
 
     def read_demand(self, source: Any) -> int | None:
         """Read a file or table of demand, if there is one, and return the time at which it ends. Raises ValueError."""
@@ -47,7 +51,7 @@ class Contents:
         return self.demand.end_ns
 
     def warn_of_default_nodes(self, count: int) -> None:
-        """Warn if the manifests have Nodes; the caller has made ``count`` more, which nobody asked for."""
+        """Add a warning if the manifests define Nodes, since the caller also creates ``count`` nodes by default."""
         if self.manifest and any(item.object["kind"] == "Node" for item in self.manifest.items):
             self.warnings.append(f"--nodes: the manifests' Nodes are added to {count} generated ones; pass --nodes 0 to use only yours")
 

@@ -1,4 +1,8 @@
-"""A file of demand, as ``run`` and ``compare`` take it: a time column, a column for each metric, and optionally one of workloads."""
+"""Apply a demand file to a cluster, for ``kubesim run`` and ``compare``.
+
+Demand is the load on a workload over time, such as the CPU that its Pods use in total. The file has a time column, a column for each
+metric, and optionally a column ``workload`` that names the Deployment or other workload of each row.
+"""
 
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
@@ -11,13 +15,14 @@ from kubesim.workload.demand import read_demands
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
 
-KINDS = {"Deployment": "deployments.apps", "StatefulSet": "statefulsets.apps"}  # among which a bare name is sought
+KINDS = {"Deployment": "deployments.apps", "StatefulSet": "statefulsets.apps"}  # searched if a workload is named without a kind
 
 
 class DemandTable(NamedTuple):
-    """The series of each metric by workload: ``[[NAMESPACE/]KIND/]NAME``, or "" for the cluster's only one."""
+    """The time series of a demand file."""
 
-    source: str
+    source: str  # the file name, for messages
+    # workload -> metric -> series. A workload is written ``[[NAMESPACE/]KIND/]NAME``; "" means the only workload in the cluster.
     series: dict[str, dict[str, Steps]]
 
     @classmethod
@@ -35,13 +40,13 @@ class DemandTable(NamedTuple):
         for name, metrics in self.series.items():
             try:
                 if metrics:
-                    cluster.set_demand(*_workload(cluster, name), metrics=metrics)
+                    cluster.set_demand(*_resolve_workload(cluster, name), metrics=metrics)
             except (ApiError, ValueError) as error:
                 raise ValueError(f"{self.source}: workload {name!r}: {error}" if name else f"{self.source}: {error}") from None
 
 
-def _workload(cluster: "Cluster", text: str) -> tuple[str, str, str]:
-    """The kind, name and namespace."""
+def _resolve_workload(cluster: "Cluster", text: str) -> tuple[str, str, str]:
+    """Return the kind, name and namespace that ``text`` refers to. Raises ValueError unless a bare name matches exactly one workload."""
     *namespace, kind, name = ["", text] if "/" not in text else text.split("/", 2)
     if kind:
         return kind, name, namespace[0] if namespace else "default"

@@ -1,4 +1,7 @@
-"""``SchedulingEnv``: a stepped replay as a Gymnasium environment."""
+"""``SchedulingEnv``: a Gymnasium environment for training scheduling policies with reinforcement learning.
+
+It wraps a ``SteppedReplay``, which replays a trace of jobs and pauses at each scheduling decision.
+"""
 
 import warnings
 from collections.abc import Callable
@@ -23,34 +26,34 @@ from gymnasium import spaces  # noqa: E402
 
 Reward = Callable[[SteppedReplay, float], float]
 SLOTS_MAX = 100_000
-DRAWS_MAX = 100  # of a slice that offers a decision
+DRAWS_MAX = 100  # attempts to draw a random slice of the trace that leads to at least one decision
 
 
 def waiting_reward(replay: SteppedReplay, waited_seconds: float) -> float:
-    """Minus the hours waited during the step. An episode's sum is minus the total wait, also of the Pods that never start."""
+    """Return minus the hours that all Pods waited during the step, including Pods that never start. This is the default reward."""
     return -waited_seconds * SECOND / HOUR
 
 
 class SchedulingEnv(gymnasium.Env[Observation, Any]):
     """One step chooses the node of one Pod, or the job that starts next. docs/guides/policies.md lists actions and observations.
 
-    A masked action sets ``info["invalid_action"]``; the scheduler then chooses the node, or the first job that can start does. The last
-    ``info`` has the run's ``metrics``. An episode that ``until`` cuts off is truncated.
+    A masked action sets ``info["invalid_action"]``. The scheduler then chooses the node; for a job decision, the first feasible job starts.
+    The last ``info`` has the run's ``metrics``. An episode that ``until`` cuts off is truncated.
 
     Args:
         trace: As in ``replay``.
         nodes: As in ``replay``.
         reward: Called after each step with the ``SteppedReplay``, and the seconds that all Pods waited during the step.
-        seed: Of the episodes, until ``reset`` gets one.
+        seed: Seeds the episodes, unless ``reset`` is given a seed.
         render_mode: None; nothing is drawn.
         decisions: ``"node"`` or ``"job"``.
         slots: With ``"job"``, how many waiting jobs an observation shows.
-        episode_jobs: Each episode runs so many consecutive jobs, from a random place in the trace. By default it runs all.
+        episode_jobs: Each episode runs this many consecutive jobs, from a random position in the trace. By default it runs all jobs.
         options: Other arguments of ``SteppedReplay``.
 
     Attributes:
-        resources (tuple): The names of the resources.
-        replay (SteppedReplay): The replay.
+        resources (tuple): The names of the resources, in the order of the columns of an observation.
+        replay (SteppedReplay): The underlying replay.
     """
 
     def __init__(
@@ -77,17 +80,17 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         if episode_jobs is not None:
             _check_count("episode_jobs", episode_jobs, self.replay.whole_trace.job_count)
         self._reward, self._first_seed, self._episode_jobs = reward, seed, episode_jobs
-        self._waited_seconds = 0.0  # that were charged to earlier steps
+        self._waited_seconds = 0.0  # the total wait that earlier steps have already been charged for
         self.resources = self.replay.trace.resources
-        self._choice = NodeChoice(self.replay) if decisions == NODE else JobChoice(self.replay, slots)
+        self._codec = NodeChoice(self.replay) if decisions == NODE else JobChoice(self.replay, slots)
         if episode_jobs is None:
-            self._begin(None)
-        boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._choice.bounds.items()}
-        self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._choice.action_count)})
-        self.action_space = spaces.Discrete(self._choice.action_count)
+            self._start_episode(None)
+        boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._codec.bounds.items()}
+        self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._codec.action_count)})
+        self.action_space = spaces.Discrete(self._codec.action_count)
 
-    def _begin(self, seed: int | None) -> slice | None:
-        """Run to the first decision of an episode, and return its jobs."""
+    def _start_episode(self, seed: int | None) -> slice | None:
+        """Run to the first decision of an episode. Return the slice of the trace's jobs that it runs, or None for all jobs."""
         count = self._episode_jobs
         for _ in range(1 if count is None else DRAWS_MAX):
             jobs = None
@@ -95,7 +98,7 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
                 first = int(self.np_random.integers(self.replay.whole_trace.job_count - count + 1))
                 jobs = slice(first, first + count)
             if self.replay.reset(seed, jobs) is not None:
-                self._choice.reset()
+                self._codec.reset()
                 self._waited_seconds = 0.0
                 return jobs
         raise ValueError("the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until")
@@ -104,35 +107,39 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         """Start an episode. The seed decides its jobs (``info["jobs"]``), the scheduler's ties, and the order of Pods with ``saturate``."""
         if options:
             warnings.warn(f"the options of reset have no effect: {', '.join(options)}; pass them to SchedulingEnv", stacklevel=2)
-        seed, self._first_seed = self._first_seed if seed is None else seed, None
+        if seed is None:
+            seed = self._first_seed
+        self._first_seed = None  # the constructor's seed applies only to the first reset
         super().reset(seed=seed)
-        jobs = self._begin(int(self.np_random.integers(2**31)) if seed is None else seed)
+        jobs = self._start_episode(int(self.np_random.integers(2**31)) if seed is None else seed)
         return self._observe(), {} if jobs is None else {"jobs": (jobs.start, jobs.stop)}
 
     def step(self, action: Any) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
         """Carry out an action, and run to the next decision."""
-        replay, last = self.replay, self._choice.action_count - 1
+        replay = self.replay
+        last = self._codec.action_count - 1
         number = action if type(action) is int or np.size(action) != 1 else np.asarray(action).item()
         if isinstance(number, float) and number.is_integer():
             number = int(number)
         if not isinstance(number, int) or not 0 <= number <= last:
             raise ValueError(f"the action is {action!r}; expected a whole number from 0 to {last}")
-        answer, is_valid = self._choice.answer(number)
-        is_over = replay.step(answer) is None
+        choice, is_valid = self._codec.decode_action(number)
+        is_over = replay.step(choice) is None
         info: dict[str, Any] = {"invalid_action": not is_valid}
         if is_over:
             info["metrics"] = replay.results().metrics
-        before, self._waited_seconds = self._waited_seconds, replay.total_wait_seconds
+        before = self._waited_seconds
+        self._waited_seconds = replay.total_wait_seconds
         reward = float(self._reward(replay, self._waited_seconds - before))
         return self._observe(), reward, is_over and not replay.truncated, replay.truncated, info
 
     def action_masks(self) -> Bools:
         """Return which actions are allowed. This is the method that sb3-contrib's MaskablePPO calls."""
-        return self._choice.mask()
+        return self._codec.mask()
 
     def _observe(self) -> Observation:
-        observation = self._choice.observe()
-        observation["action_mask"] = self._choice.mask().view(np.int8)
+        observation = self._codec.observe()
+        observation["action_mask"] = self._codec.mask().view(np.int8)
         return observation
 
 

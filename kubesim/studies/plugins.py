@@ -1,4 +1,4 @@
-"""Custom scheduler plugins: load one from a file, and add it to a configuration that does not name it."""
+"""Load custom scheduler plugins and batch queues from a user's Python file, and enable plugins in a scheduler configuration."""
 
 import sys
 import traceback
@@ -12,15 +12,15 @@ from kubesim.scheduler import GpuDevices, Plugin, SchedulerConfig, SchedulerSour
 
 
 def load_plugin(spec: str) -> type[Plugin]:
-    """Return the class that ``"file.py:Class"`` names. The file may import its neighbours. Raises ValueError."""
+    """Return the class that ``"file.py:Class"`` names. The file may import modules in its folder. Raises ValueError on failure."""
     file, _, name = spec.rpartition(":")
     if not file or not name.isidentifier():
         raise ValueError(f"the plugin is {spec!r}; expected FILE.py:CLASS")
-    module = _execute(Path(file).expanduser())
+    module = _import_file(Path(file).expanduser())
     plugins = {key: value for key, value in vars(module).items() if isinstance(value, type) and issubclass(value, Plugin)}
     if name not in plugins:
-        own = ", ".join(key for key, value in plugins.items() if value.__module__ == module.__name__) or "none"
-        raise ValueError(f"{file} has no subclass of Plugin or ScalarPlugin called {name}; it defines {own}")
+        defined = ", ".join(key for key, value in plugins.items() if value.__module__ == module.__name__) or "none"
+        raise ValueError(f"{file} has no subclass of Plugin or ScalarPlugin called {name}; it defines {defined}")
     if not plugins[name].extends:
         raise ValueError(f"{spec} implements no extension point; expected filter_node or score_node in a ScalarPlugin, or `extends`")
     plugins[name].name = vars(plugins[name]).get("name") or name
@@ -28,21 +28,25 @@ def load_plugin(spec: str) -> type[Plugin]:
 
 
 def load_queue(spec: str) -> Any:
-    """Return the name of a queue as it is, and for ``"file.py:name"`` that order function or ``BatchQueue``. Raises ValueError."""
+    """Return the sort key function or ``BatchQueue`` that ``"file.py:name"`` names. Raises ValueError on failure.
+
+    A ``spec`` without a file is the name of a built-in queue, and is returned unchanged.
+    """
     file, _, name = spec.rpartition(":")
     if not file:
         return spec
-    found = getattr(_execute(Path(file).expanduser()), name, None)
+    found = getattr(_import_file(Path(file).expanduser()), name, None)
     if found is None:
         raise ValueError(f"{file} has no {name}; expected a function from a job to its sort key, or a BatchQueue")
     return found
 
 
-def _execute(path: Path) -> ModuleType:
+def _import_file(path: Path) -> ModuleType:
     if not path.is_file():
         raise ValueError(f"{path}: there is no such file; expected the Python file of a plugin")
     module = sys.modules[f"kubesim_plugin_{path.stem}"] = ModuleType(f"kubesim_plugin_{path.stem}")
-    module.__file__, folder = str(path.resolve()), str(path.resolve().parent)
+    module.__file__ = str(path.resolve())
+    folder = str(path.resolve().parent)
     sys.path.append(folder)
     try:
         exec(compile(path.read_bytes(), module.__file__, "exec"), vars(module))
@@ -55,9 +59,9 @@ def _execute(path: Path) -> ModuleType:
 
 
 def with_plugins(source: SchedulerSource | None, plugins: Sequence[type[Plugin]]) -> SchedulerConfig:
-    """Return the configuration with each plugin that it does not enable added to every profile.
+    """Return the scheduler configuration of ``source``. Any of ``plugins`` that it does not enable is added to every profile.
 
-    A subclass of ``GpuDevices`` is always enabled at all its extension points: it would overcommit GPUs with only some.
+    A subclass of ``GpuDevices`` is always enabled at all its extension points, because it would overcommit GPUs with only some of them.
     """
     config = configure_scheduler(source, plugins)
     return reduce(with_plugin, [each for each in plugins if not config.enables(each.name) or issubclass(each, GpuDevices)], config)

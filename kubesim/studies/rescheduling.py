@@ -1,6 +1,7 @@
-"""Take the Pods of a dump off their nodes, so that a variant's scheduler places them again, perhaps on other nodes.
+"""Unbind the Pods of a snapshot (a dump of a cluster's objects), so that ``compare`` can schedule them again with different settings.
 
-They wait behind a scheduling gate while the cluster starts. So DaemonSets reach new nodes first, and every placement is recorded.
+The Pods wait behind a scheduling gate while the cluster starts. That lets DaemonSets reach new nodes first, and ensures that every
+placement is recorded.
 """
 
 from collections.abc import Collection
@@ -18,8 +19,12 @@ GATE = {"name": "kubesim.dev/reschedule"}
 
 
 def unbound(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapshot:
-    """Return the snapshot with only these nodes, and with every Pod that can move pending. Terminating Pods are dropped."""
-    pods, moved = {}, set()
+    """Return the snapshot with only the nodes in ``kept_nodes``, and with its Pods pending.
+
+    Finished, DaemonSet and static Pods are kept unchanged if their node is kept, and dropped otherwise. Other terminating Pods are dropped.
+    """
+    pods = {}
+    moved = set()  # the uids of the Pods that become pending
     for key, pod in snapshot.objects.get("pods", {}).items():
         is_fixed = is_terminal(pod) or (controller_of(pod) or {}).get("kind") in ("DaemonSet", "Node")
         if is_fixed and pod["spec"].get("nodeName") in kept_nodes:
@@ -44,7 +49,7 @@ def _without_volumes(node: Object) -> Object:
 
 
 def release(cluster: Cluster) -> None:
-    """Remove the gate from every Pod."""
+    """Remove the scheduling gate that ``unbound`` added from every Pod."""
     for pod in list(cluster.objects("pods")):
         if GATE in (gates := pod["spec"].get("schedulingGates", ())):
             body = {"spec": {"schedulingGates": [gate for gate in gates if gate != GATE] or None}}

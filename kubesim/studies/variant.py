@@ -1,4 +1,8 @@
-"""What a study adds to the arguments of ``Cluster``: a part of the nodes, and what a trace needs."""
+"""Adapt the configuration of a cluster for ``replay`` and ``compare``.
+
+The functions here select a subset of the nodes, complete the scheduler's configuration, and prepare the nodes for a trace of recorded
+jobs: containers start instantly, GPUs can be shared, and resources can be overcommitted.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -24,27 +28,30 @@ from kubesim.workload.traces.csv_rows import Warn
 from kubesim.workload.traces.reading import Trace
 from kubesim.workload.traces.rows import IMAGE
 
-ADDRESSES_DEFAULT, NETWORK_BITS_MAX = 253, 17  # of a node's Pod network
+ADDRESSES_DEFAULT = 253  # the Pod IP addresses in a node's default podCIDR
+NETWORK_BITS_MAX = 17  # the host bits of the largest podCIDR
 OVERCOMMIT_MAX = 100
-LARGE_NETWORKS = 11 << 24  # 11.0.0.0
+LARGE_NETWORKS = 11 << 24  # 11.0.0.0, the address from which larger podCIDRs are allocated
 INSTANT = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))  # a recorded duration includes these
 
 
 class InstantModel(DefaultModel):
-    """Containers of a trace start and stop at once."""
+    """A model of container behaviour in which the containers of a trace start and stop without delay."""
 
     def __init__(self) -> None:
         super().__init__(latencies=INSTANT, images={IMAGE: Image(0)})
 
 
-def part_of(nodes: Sequence[Object], count: int | None) -> list[Object]:
-    """Return ``count`` of the nodes, with about the same mix of sizes; all of them for None."""
+def node_subset(nodes: Sequence[Object], count: int | None) -> list[Object]:
+    """Return ``count`` of the nodes, with about the same mix of sizes as the whole list. Return all nodes if ``count`` is None."""
     if count is None:
         return list(nodes)
     if not 1 <= count <= len(nodes):
         raise ValueError(f"nodes is {count}; expected 1 to {len(nodes):,}, a part of the workload's own nodes, or a file of nodes")
     by_size = sorted(range(len(nodes)), key=lambda index: sorted(nodes[index]["status"].get("capacity", {}).items(), reverse=True))
-    return [nodes[index] for index in sorted(by_size[(2 * step + 1) * len(nodes) // (2 * count)] for step in range(count))]
+    # Divide the sorted nodes into ``count`` equal ranges, and take the middle node of each.
+    chosen = [by_size[(2 * number + 1) * len(nodes) // (2 * count)] for number in range(count)]
+    return [nodes[index] for index in sorted(chosen)]
 
 
 def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: object = 1) -> ClusterConfig:
@@ -64,7 +71,7 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: obj
         return node if status is node["status"] else {**node, "status": status}
 
     def prepared_pool(pool: Pool) -> Pool:
-        if not pool.allocatable.keys() >= {"cpu", "memory"}:  # it copies existing nodes
+        if not pool.allocatable.keys() >= {"cpu", "memory"}:  # such a pool copies existing nodes, which are prepared already
             return pool
         return replace(pool, allocatable=prepared(from_template(pool.template(""), ""))["status"]["allocatable"])
 
@@ -75,7 +82,7 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: obj
 
 
 def _factors(overcommit: object) -> dict[str, Fraction]:
-    """By resource. Raises ValueError."""
+    """Return the overcommit factor of each resource, omitting factors of 1. Raises ValueError for an invalid factor."""
     given = dict(overcommit) if isinstance(overcommit, Mapping) else dict.fromkeys((CPU, MEMORY), overcommit)
     for name, factor in given.items():
         if name not in (CPU, MEMORY) or isinstance(factor, bool) or not isinstance(factor, Real) or not 0 < float(factor) <= OVERCOMMIT_MAX:
@@ -94,7 +101,7 @@ def _overcommitted(status: Object, factors: Mapping[str, Fraction]) -> Object:
 
 
 def _with_pod_per_core(node: Object) -> Object:
-    """Raise the default limit of 110 Pods, which would leave the other cores of a large node unused."""
+    """Raise a node's default limit of 110 Pods to its number of cores, for traces in which each Pod takes one core."""
     amounts = amounts_of(node["status"].get("allocatable"))
     if amounts.get("pods") != int(CAPACITY["pods"]) or (cores := amounts.get("cpu", 0) // 1000) <= amounts["pods"]:
         return node
@@ -103,7 +110,7 @@ def _with_pod_per_core(node: Object) -> Object:
 
 
 def _with_addresses(nodes: Iterable[Object]) -> Iterator[Object]:
-    """Give a larger Pod network to each node that may hold more Pods than the default one has addresses for."""
+    """Give a larger podCIDR to each node that allows more Pods than the default podCIDR has addresses for."""
     address = LARGE_NETWORKS
     for node in nodes:
         count = node_amounts(node["status"]["allocatable"]).get(PODS, 0)
@@ -111,13 +118,13 @@ def _with_addresses(nodes: Iterable[Object]) -> Iterator[Object]:
             yield node
             continue
         bits = min((count + 2).bit_length(), NETWORK_BITS_MAX)
-        address = -(-address >> bits) << bits
+        address = -(-address >> bits) << bits  # round up to a multiple of the network's size
         yield {**node, "spec": {**spec, "podCIDR": str(IPv4Network((address, 32 - bits)))}}
         address += 1 << bits
 
 
 def with_share_resource(node: Object) -> Object:
-    """Return a node whose GPUs are also counted in thousandths."""
+    """Return the node with an extra resource that counts its GPUs in thousandths, so that Pods can request fractions of a GPU."""
     status = dict(node["status"])
     for field in ("capacity", "allocatable"):
         if GPU in (status.get(field) or ()) and (gpus := amounts_of(status[field])[GPU]):
@@ -126,7 +133,10 @@ def with_share_resource(node: Object) -> Object:
 
 
 def scheduler_arguments(options: Mapping[str, Any], trace: Trace | None, warn: Warn) -> dict[str, Any]:
-    """Return the scheduler's arguments with all plugins enabled, and with a profile for Pods that name no scheduler."""
+    """Return the ``scheduler_config`` and ``scheduler_plugins`` arguments of ``Cluster``.
+
+    The configuration enables the user's plugins and those that the trace needs, and has a profile for Pods that name no scheduler.
+    """
     plugins = tuple(options.get("scheduler_plugins", ()))
     has_shares = trace is not None and any(SHARE_LABEL in template.labels for template in trace.templates)
     if has_shares and not any(issubclass(plugin, GpuDevices) for plugin in plugins):
@@ -134,7 +144,8 @@ def scheduler_arguments(options: Mapping[str, Any], trace: Trace | None, warn: W
     scheduler = with_plugins(options.get("scheduler_config"), plugins)
     if trace is not None and trace.gang_J.any():
         scheduler = with_plugin(scheduler, GangScheduling)
-    profiles, names = scheduler.profiles, [profile.scheduler_name for profile in scheduler.profiles]
+    profiles = scheduler.profiles
+    names = [profile.scheduler_name for profile in profiles]
     if len(names) > 1:
         used = DEFAULT_SCHEDULER_NAME if DEFAULT_SCHEDULER_NAME in names else names[0]
         warn(f"of the profiles {', '.join(names)}, Pods that name no scheduler use {used}")

@@ -1,4 +1,7 @@
-"""The values of a demand. Amounts are floats: cores, bytes, or a custom metric's own unit."""
+"""The types that describe *demand*: the load on a workload over time, such as the CPU that its Pods use in total.
+
+A demand is a constant, a function of time or a time series. Amounts are floats, in cores, bytes or the unit of a custom metric.
+"""
 
 import math
 from bisect import bisect_right
@@ -11,18 +14,18 @@ from kubesim.api import quantity
 
 AMOUNT_MAX = 1e18
 Amount = float | str
-Function = Callable[[float], Amount]
+Function = Callable[[float], Amount]  # from virtual seconds to the demand at that time
 DemandSource = Amount | Function | Path | Mapping[Any, Any] | Iterable[Any]
 
 
 class Steps(NamedTuple):
-    """A time series, with ascending times since the cluster's start. Before the first time, the first value holds."""
+    """A step function. Times are ascending and count from the cluster's start. The first value also applies before the first time."""
 
     times_ns: tuple[int, ...]
     values: tuple[float, ...]
 
     def at(self, time_ns: int) -> tuple[float, int | None]:
-        """The value at a time, and the time of the next row."""
+        """Return the value at ``time_ns``, and the time of the next step or None."""
         index = bisect_right(self.times_ns, time_ns)
         return self.values[max(index - 1, 0)], self.times_ns[index] if index < len(self.times_ns) else None
 
@@ -33,7 +36,7 @@ class Steps(NamedTuple):
 
 
 def read_amount(value: object) -> float:
-    """A number or a quantity such as ``"500m"``. Raises ValueError with what was expected."""
+    """Convert a number, or a quantity such as ``"500m"``, to a float. Raises ValueError with a message that says what was expected."""
     amount = math.nan
     if isinstance(value, float | int | Real) and not isinstance(value, bool):
         amount = float(value)

@@ -1,6 +1,7 @@
-"""Read a demand: a constant, a function of virtual seconds, or a time series from a table or a file.
+"""Read a *demand*: the load on a workload over time, such as the CPU that its Pods use in total.
 
-In a series, a value holds from its time until the next one.
+A demand is given as a constant, a function of virtual seconds, or a time series in a table or a file. In a series, each value applies
+from its time until the next. Files are parsed by the table reader for traces, into a ``Grid``: a header and columns of unparsed cells.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,12 +15,13 @@ from kubesim.workload.amounts import Function, Steps, read_amount
 from kubesim.workload.demand_exports import columns_of
 from kubesim.workload.demand_times import CELL, cell_rows, is_time_of_day, read_times_ns
 from kubesim.workload.traces.csv_rows import EMPTY, Row
-from kubesim.workload.traces.tables.content import Content, key
+from kubesim.workload.traces.tables.content import Content, header_key
 from kubesim.workload.traces.tables.grid import Grid, from_memory
 
 TIME_COLUMNS = ("time", "timestamp", "seconds", "date", "datetime", "t")
 WORKLOAD = "workload"
-LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")  # of exports; skipped if all rows have the same
+# Columns that monitoring tools add to their exports. Such a column is ignored if it has the same value in every row.
+LABEL_COLUMNS = ("series", "name", "tags", "label", "metric", "unit")
 
 
 def read_demand(metric: str, source: Any) -> Steps | Function:
@@ -31,7 +33,7 @@ def read_demand(metric: str, source: Any) -> Steps | Function:
         function: Function = source
         return function
     if isinstance(source, Path | Iterable) and not (isinstance(source, str) and quantity.is_quantity(source)):
-        return _only_series(metric, _grid(_as_table(source)))
+        return _single_series(metric, _read_grid(_as_table(source)))
     try:
         return Steps((0,), (read_amount(source),))
     except ValueError as error:
@@ -39,13 +41,13 @@ def read_demand(metric: str, source: Any) -> Steps | Function:
 
 
 def read_demands(source: Any) -> dict[str, dict[str, Steps]]:
-    """Read a table with a time column and a column for each metric, by its optional column ``workload``. Raises ValueError."""
-    grid = _grid(source)
-    times, workload, metrics = _roles(grid)
+    """Read a table with a time column, metric columns and an optional ``workload`` column. Return the series by workload and metric."""
+    grid = _read_grid(source)
+    times, workload, metrics = _classify_columns(grid)
     rows = _rows_by_workload(grid, times, workload)
     times_ns = read_times_ns(grid, times)
     amounts = {metric: _amounts(grid, column) for metric, column in metrics.items()}
-    found = {name: {metric: _steps(grid, times_ns, amounts[metric], own) for metric in metrics} for name, own in rows.items()}
+    found = {name: {metric: _steps(grid, times_ns, amounts[metric], indices) for metric in metrics} for name, indices in rows.items()}
     if not any(steps.values for series in found.values() for steps in series.values()):
         raise ValueError(f"{grid.source}: there are no values; expected at least one")
     return {name: {metric: steps for metric, steps in series.items() if steps.values} for name, series in found.items()}
@@ -54,7 +56,8 @@ def read_demands(source: Any) -> dict[str, dict[str, Steps]]:
 def _as_table(source: Any) -> Any:
     """Convert pairs, a mapping from time to value, a pandas Series or a DataFrame with a time index into columns."""
     if hasattr(source, "columns") and hasattr(source, "reset_index"):
-        return source if {*map(key, map(str, source.columns))} & {*TIME_COLUMNS} or len(source.columns) > 1 else source.reset_index()
+        has_time_column = {*map(header_key, map(str, source.columns))} & {*TIME_COLUMNS}
+        return source if has_time_column or len(source.columns) > 1 else source.reset_index()
     if isinstance(source, str | Path) or hasattr(source, "columns"):
         return source
     items = list(source.items() if hasattr(source, "items") else source)
@@ -71,7 +74,7 @@ def _time_cell(time: Any) -> Any:
     return time.total_seconds() if hasattr(time, "total_seconds") else time
 
 
-def _grid(source: Any) -> Grid:
+def _read_grid(source: Any) -> Grid:
     content = Content(source)
     if isinstance(content.json, dict):
         grid = from_memory(columns_of(content.json, content.name), content.name)
@@ -82,9 +85,12 @@ def _grid(source: Any) -> Grid:
     return grid
 
 
-def _roles(grid: Grid) -> tuple[list[int], int | None, dict[str, int]]:
-    """The indexes of the time columns, the workload column and each metric. Without a known name, the first column has the times."""
-    keys = [key(title) for title in grid.header]
+def _classify_columns(grid: Grid) -> tuple[list[int], int | None, dict[str, int]]:
+    """Return the indices of the time columns, of the workload column (or None), and of each metric's column by name.
+
+    There are two time columns if the date and the time of day are separate. If no header names a time, the first column is used.
+    """
+    keys = [header_key(title) for title in grid.header]
     for title in grid.header:
         if title and grid.header.count(title) > 1:
             raise ValueError(f"{grid.source}:{grid.header_line}: the column {title!r} appears twice; expected different names")
@@ -97,8 +103,8 @@ def _roles(grid: Grid) -> tuple[list[int], int | None, dict[str, int]]:
     return times, workload, {name: index for index, name in enumerate(names) if name and index not in (*times, workload, *labels)}
 
 
-def _only_series(metric: str, grid: Grid) -> Steps:
-    times, workload, metrics = _roles(grid)
+def _single_series(metric: str, grid: Grid) -> Steps:
+    times, workload, metrics = _classify_columns(grid)
     if metric not in metrics and len(metrics) != 1:
         raise ValueError(f"{grid.source}: the columns are {', '.join(grid.header)}; expected one called {metric}, or only one of values")
     if len(groups := _rows_by_workload(grid, times, workload)) > 1:
@@ -116,12 +122,12 @@ def _rows_by_workload(grid: Grid, times: Sequence[int], workload: int | None) ->
     for row, name in enumerate([""] * len(grid.lines) if workload is None else grid.columns[workload].texts()):
         groups.setdefault(name, []).append(row)
     if all(map(is_time_of_day, grid.columns[times[0]].texts())):
-        _refuse_midnight(grid, read_times_ns(grid, times), groups.values())
+        _reject_midnight_wrap(grid, read_times_ns(grid, times), groups.values())
     return groups
 
 
-def _refuse_midnight(grid: Grid, times_ns: Sequence[int], groups: Iterable[list[int]]) -> None:
-    """Sorting times of day that go back would move the hours after midnight to the start."""
+def _reject_midnight_wrap(grid: Grid, times_ns: Sequence[int], groups: Iterable[list[int]]) -> None:
+    """Raise ValueError if a time of day goes backwards, since sorting would move the hours after midnight to the start."""
     for rows in groups:
         for before, row in pairwise(rows):
             if times_ns[row] < times_ns[before]:
@@ -130,7 +136,7 @@ def _refuse_midnight(grid: Grid, times_ns: Sequence[int], groups: Iterable[list[
 
 
 def _amounts(grid: Grid, column: int) -> list[float | None]:
-    """Parse a column of amounts. An empty cell gives None, which means that the previous value holds."""
+    """Parse a column of amounts. An empty cell gives None, which means that the previous value still applies."""
     return [_amount(row) for row in cell_rows(grid, grid.header[column], grid.columns[column].texts())]
 
 

@@ -1,4 +1,4 @@
-"""Time series in the JSON of Prometheus and CloudWatch, as columns."""
+"""Convert the JSON time series that Prometheus and CloudWatch export into table columns, for use as the load on a workload."""
 
 from typing import Any
 
@@ -15,10 +15,10 @@ def columns_of(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
 
 def _columns(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
     if isinstance(document.get("data"), dict):  # Prometheus: /api/v1/query_range
-        samples = _only(document["data"]["result"], source)["values"]
+        samples = _single_series(document["data"]["result"], source)["values"]
         return {"time": [sample[0] for sample in samples], "value": [sample[1] for sample in samples]}
     if "MetricDataResults" in document:  # aws cloudwatch get-metric-data
-        series = _only(document["MetricDataResults"], source)
+        series = _single_series(document["MetricDataResults"], source)
         return {"time": list(series["Timestamps"]), "value": list(series["Values"])}
     if "Datapoints" in document:  # aws cloudwatch get-metric-statistics
         points = document["Datapoints"]
@@ -28,7 +28,7 @@ def _columns(document: dict[str, Any], source: str) -> dict[str, list[Any]]:
     return document
 
 
-def _only(series: list[Any], source: str) -> Any:
+def _single_series(series: list[Any], source: str) -> Any:
     if len(series) != 1:
         raise ValueError(f"{source}: there are {len(series)} series; expected one, such as their sum")
     return series[0]

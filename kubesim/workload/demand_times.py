@@ -1,4 +1,8 @@
-"""The time column of a demand. Cells are read as in a trace; the header and the whole column decide what a bare number means."""
+"""Parse the time column of a demand file, which describes the load on a workload over time.
+
+Single cells are parsed by the same code as the cells of a job trace. The unit of a bare number is inferred here, from the header and
+from the range of the whole column. A ``Grid`` is a table of unparsed cells.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -9,9 +13,9 @@ from kubesim.workload.traces.csv_rows import Row, decimal_mark
 from kubesim.workload.traces.tables.grid import Grid
 
 CELL = "cell"  # the only field of the rows made here
-EPOCH_MIN_NS = 10**9 * SECOND  # a later time is a date
-EPOCH_UNITS = {"ns": 1e18, "us": 1e15, "ms": 1e12}  # the least Unix time in each
-SERIAL_DAYS = (36_526, 54_789)  # a spreadsheet's numbers for the years 2000 to 2049
+EPOCH_MIN_NS = 10**9 * SECOND  # a later time is taken as a Unix timestamp, not as an offset from the start
+EPOCH_UNITS = {"ns": 1e18, "us": 1e15, "ms": 1e12}  # the smallest number that is taken as a Unix timestamp in each unit
+SERIAL_DAYS = (36_526, 54_789)  # the serial day numbers that spreadsheets use for the years 2000 to 2049
 _UNITS = {
     "ns": "ns|nanos|nanoseconds?",
     "us": "us|micros|microseconds?",
@@ -26,7 +30,7 @@ _COMPACT_DATE = re.compile(r"((?:19|20)\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])
 
 
 def cell_rows(grid: Grid, title: str, texts: Iterable[str], unit: str = "") -> Iterator[Row]:
-    """Yield each text as a row with the field ``CELL``, so that numbers and errors are as in a trace."""
+    """Wrap each text in a ``Row`` with the single field ``CELL``, which parses numbers and reports errors with the file and line."""
     mark = decimal_mark({text for column in grid.columns if column.has(".") or column.has(",") for text in column.texts()})
     headers = {CELL: (title, unit)}
     for line, text in zip(grid.lines, texts):
@@ -71,13 +75,13 @@ def _with_full_clock(text: str) -> str:
 
 
 def _unit(title: str, rows: Sequence[Row]) -> str:
-    """The unit of bare numbers: that of the header, or the one that makes them Unix times."""
+    """Return the unit of bare numbers: the one in the header, or else the one that makes them Unix timestamps, or else seconds."""
     words = [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+", title)]
-    named = next((unit for word in words for unit, names in _UNITS.items() if re.fullmatch(names, word)), "")
+    header_unit = next((unit for word in words for unit, names in _UNITS.items() if re.fullmatch(names, word)), "")
     numbers = [number for row in rows if (number := row.number(CELL)) is not None]
-    if not numbers or named not in ("", "s"):
-        return named
+    if not numbers or header_unit not in ("", "s"):
+        return header_unit
     are_serial_days = SERIAL_DAYS[0] <= min(numbers) and max(numbers) <= SERIAL_DAYS[1]
-    if not named and are_serial_days and ("date" in words or any(number % 1 for number in numbers)):
+    if not header_unit and are_serial_days and ("date" in words or any(number % 1 for number in numbers)):
         raise rows[0].error(CELL, "a date, or the header days or seconds: this may be a spreadsheet's number for a date")
     return next((unit for unit, least in EPOCH_UNITS.items() if min(numbers) >= least), "s")

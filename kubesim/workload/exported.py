@@ -13,12 +13,13 @@ from kubesim.api.problems import Problem
 from kubesim.types import Object
 from kubesim.workload.manifests import Item
 
-Find = Callable[[str, str, str, str], Object | None]  # apiVersion, kind, namespace, name -> the live object
+Find = Callable[[str, str, str, str], Object | None]  # (apiVersion, kind, namespace, name) -> the object in the target cluster
 SERVER_FIELDS = frozenset((
     "uid", "resourceVersion", "creationTimestamp", "generation", "managedFields", "selfLink", "deletionTimestamp",
     "deletionGracePeriodSeconds",
 ))  # fmt: skip
-RECREATING = frozenset(("CronJob", "DaemonSet", "Deployment", "Job", "ReplicaSet", "ReplicationController", "Service", "StatefulSet"))
+# The kinds whose controllers create their dependents again.
+RECREATING_KINDS = frozenset(("CronJob", "DaemonSet", "Deployment", "Job", "ReplicaSet", "ReplicationController", "Service", "StatefulSet"))
 JOB_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid", "job-name", "batch.kubernetes.io/job-name")
 BINDING_ANNOTATIONS = ("pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node")
 
@@ -35,43 +36,44 @@ def without(obj: Any, path: str, keys: Collection[str]) -> Any:
 
 
 class Exports:
-    """Adapts the exported objects among ``items`` to the cluster that ``find`` reads."""
+    """Adapts the exported objects among ``items`` to the target cluster. ``find`` looks up an object in that cluster."""
 
     def __init__(self, items: Sequence[Item], find: Find) -> None:
         self._items = items
         self._find = find
-        self._notes: dict[str, list[Item]] = {}
+        self._items_by_warning: dict[str, list[Item]] = {}
 
     def adapted(self, item: Item) -> Item | None:
-        """Return the item to apply, or None to skip it. The types of its fields, except the status, must be right."""
+        """Return the item to apply, or None to skip it. The caller must have checked the types of all its fields except the status."""
         metadata = item.object["metadata"]
         if not self._is_exported(item.object):
             if "ownerReferences" in metadata and not self._live_owners(item):
-                self._note(item, "its owner does not exist, so the garbage collector may delete it")
+                self._warn(item, "its owner does not exist, so the garbage collector may delete it")
             return item
         if reason := self._reason_to_skip(item):
-            self._note(item, f"skipped: {reason}")
+            self._warn(item, f"skipped: {reason}")
             return None
-        obj = without(self._unassigned(item), "metadata", SERVER_FIELDS | {"ownerReferences"})
+        obj = without(self._without_assigned_fields(item), "metadata", SERVER_FIELDS | {"ownerReferences"})
         owners = self._live_owners(item)
         if len(owners) < len(metadata.get("ownerReferences") or ()):
-            self._note(item, "its owner is not in this cluster; applied without the owner reference, so nothing replaces it")
+            self._warn(item, "its owner is not in this cluster; applied without the owner reference, so nothing replaces it")
         return item.with_object({**obj, "metadata": {**obj["metadata"], "ownerReferences": owners}} if owners else obj)
 
     def warnings(self) -> list[Problem]:
-        """One warning for each kind of change."""
-        notes = self._notes.items()
+        """Return one warning for each kind of change that ``adapted`` has made."""
+        notes = self._items_by_warning.items()
         return [first.warning(f"{text} (and {len(rest)} more like it)" if rest else text) for text, (first, *rest) in notes]
 
-    def _note(self, item: Item, text: str) -> None:
-        self._notes.setdefault(text, []).append(item)
+    def _warn(self, item: Item, text: str) -> None:
+        self._items_by_warning.setdefault(text, []).append(item)
 
     @cached_property
-    def _given(self) -> set[tuple[str, str, str]]:
+    def _input_keys(self) -> set[tuple[str, str, str]]:
         objects = (item.object for item in self._items)
         return {(obj["kind"], _namespace(obj), obj["metadata"].get("name")) for obj in objects}
 
     def _is_exported(self, obj: Object) -> bool:
+        """Return whether an object has server-assigned metadata and was not read from the target cluster itself."""
         metadata = obj["metadata"]
         if SERVER_FIELDS.isdisjoint(metadata):
             return False
@@ -80,7 +82,7 @@ class Exports:
 
     def _exists(self, kind: str, name: str) -> bool:
         """Whether a cluster-scoped core object is in the input or in the cluster."""
-        return (kind, "default", name) in self._given or self._find("v1", kind, "", name) is not None
+        return (kind, "default", name) in self._input_keys or self._find("v1", kind, "", name) is not None
 
     def _live_owners(self, item: Item) -> list[Object]:
         def is_live(owner: Object) -> bool:
@@ -91,7 +93,7 @@ class Exports:
 
     def _reason_to_skip(self, item: Item) -> str:
         obj = item.object
-        if any(kind in RECREATING and (kind, _namespace(obj), name) in self._given for kind, name in _controllers(obj)):
+        if any(kind in RECREATING_KINDS and (kind, _namespace(obj), name) in self._input_keys for kind, name in _controllers(obj)):
             return "its owner is in the input and creates it again"
         if "deletionTimestamp" in obj["metadata"]:
             return "it was being deleted"
@@ -99,8 +101,8 @@ class Exports:
             return "its status says that it has finished"
         return "it describes the cluster that it was exported from" if _is_infrastructure(obj) else ""
 
-    def _unassigned(self, item: Item) -> Object:
-        """The object without what the old cluster's allocators, scheduler and controllers wrote into its spec."""
+    def _without_assigned_fields(self, item: Item) -> Object:
+        """Return the object without the fields that the old cluster's allocators, scheduler and controllers filled in."""
         obj, spec = item.object, item.object.get("spec") or {}
         match obj["apiVersion"], obj["kind"]:
             case "v1", "Service":
@@ -115,7 +117,7 @@ class Exports:
                 return without(obj, "spec.template.metadata.labels", JOB_LABELS)
             case "v1", "Pod":
                 if spec.get("nodeName") and not self._exists("Node", spec["nodeName"]):
-                    self._note(item, "its node is not in this cluster, so it is scheduled again")
+                    self._warn(item, "its node is not in this cluster, so it is scheduled again")
                     obj = without(obj, "spec", ("nodeName",))
                 obj = without(obj, "metadata.annotations", ("kubernetes.io/config.mirror",))
                 return without(without(obj, "spec", ("ephemeralContainers", "priority")), "metadata", ("finalizers",))
@@ -144,7 +146,7 @@ def _has_finished(obj: Object) -> bool:
 
 
 def _is_infrastructure(obj: Object) -> bool:
-    kind, place = obj["kind"], (_namespace(obj), obj["metadata"].get("name"))
+    kind, namespace = obj["kind"], _namespace(obj)
     if kind in ("Service", "Endpoints", "EndpointSlice"):
-        return place == ("default", "kubernetes")
-    return kind in ("Event", "IPAddress", "VolumeAttachment") or (kind, place[0]) == ("Lease", "kube-node-lease")
+        return (namespace, obj["metadata"].get("name")) == ("default", "kubernetes")
+    return kind in ("Event", "IPAddress", "VolumeAttachment") or (kind, namespace) == ("Lease", "kube-node-lease")

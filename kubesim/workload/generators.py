@@ -12,7 +12,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.types import Object
 
 REPLICAS = 100  # Pods of one Deployment; the last one takes the rest
-FILL = 0.7
+FILL = 0.7  # the fraction of the nodes' resources that all Pods together may request
 CPU_MILLI = (5, 10, 20, 25, 50, 100, 200, 250, 500)
 MEMORY_MIB = (8, 16, 32, 64, 128, 256, 512)
 IMAGES = (
@@ -28,11 +28,11 @@ IMAGES = (
 
 
 def deployments(pod_count: int, nodes: Sequence[Object], stream: Stream, namespace: str = "default") -> list[Object]:
-    """Deployments with ``pod_count`` replicas in all, ``REPLICAS`` each, for a cluster of ``nodes`` (Node objects)."""
+    """Return Deployments of up to ``REPLICAS`` replicas each and ``pod_count`` in total, with requests sized to fit on ``nodes``."""
     if not 0 <= pod_count <= PODS_MAX:
         raise ValueError(f"the number of Pods is {pod_count}; expected a number from 0 to {PODS_MAX}")
-    cpus = _ladder(CPU_MILLI, _share(nodes, "cpu", pod_count) * 1000)
-    memories = _ladder(MEMORY_MIB, _share(nodes, "memory", pod_count) / 2**20)
+    cpus = _request_choices(CPU_MILLI, _request_limit(nodes, "cpu", pod_count) * 1000)
+    memories = _request_choices(MEMORY_MIB, _request_limit(nodes, "memory", pod_count) / 2**20)
     count = -(-pod_count // REPLICAS)
     width = len(str(count))
     result = []
@@ -62,7 +62,7 @@ def deployment(name: str, replicas: int, image: str, requests: Object | None = N
     }
 
 
-def _share(nodes: Sequence[Object], resource: str, pod_count: int) -> float:
+def _request_limit(nodes: Sequence[Object], resource: str, pod_count: int) -> float:
     """Return the per-Pod request at which all Pods together take ``FILL`` of the nodes' ``resource``; infinite without nodes."""
     if not nodes or not pod_count:
         return float("inf")
@@ -75,6 +75,6 @@ def _allocatable(node: Object) -> Object:
     return status.get("allocatable") or status.get("capacity") or {}
 
 
-def _ladder(steps: Sequence[int], limit: float) -> list[int]:
-    """Return the four highest steps up to ``limit``, or the lowest step if all exceed it."""
-    return ([step for step in steps if step <= limit] or [steps[0]])[-4:]
+def _request_choices(sizes: Sequence[int], limit: float) -> list[int]:
+    """Return the four largest sizes up to ``limit``, or the smallest size if all exceed it."""
+    return ([size for size in sizes if size <= limit] or [sizes[0]])[-4:]

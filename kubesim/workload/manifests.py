@@ -28,7 +28,7 @@ NO_MANIFEST = f"the directory holds no manifest; expected files named *{', *'.jo
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One object of a manifest. ``prefix`` is its path inside the document: ``items[3].`` in a List, else empty."""
+    """One object of a manifest, with its location. ``prefix`` is its path inside the document: ``items[3].`` in a List, else empty."""
 
     source: str
     object: Object
@@ -46,14 +46,14 @@ class Item:
         return f'{kind} "{metadata.get("name") or metadata.get("generateName") or ""}"'
 
     def problem(self, path: str, message: str) -> Problem:
-        """The problem ``path: message`` of this object; ``path`` may be empty."""
+        """Return an error about the field at ``path`` (or about the whole object, if that is empty), with the file and line."""
         at = self.prefix + path
         number = self.document.number if self.document else 0
         line = self.document.line_of(at) if self.document else 0
         return Problem(self.source, f"{at.rstrip('.')}: {message}" if at else message, number, self.label, line)
 
     def warning(self, message: str) -> Problem:
-        """A warning about this object as a whole."""
+        """Return a warning about this object as a whole."""
         return Problem(self.source, message, label=self.label)
 
     def with_object(self, obj: Object) -> "Item":
@@ -61,7 +61,7 @@ class Item:
         return self if obj is self.object else Item(self.source, obj, self.document, self.prefix)
 
     def interned(self, intern: Interner) -> "Item":
-        """This item with an interned copy of its object. Raises ManifestError for a value that JSON cannot hold."""
+        """Return this item with a deep copy of its object in which equal parts are shared. Raises ManifestError for a non-JSON value."""
         try:
             return self.with_object(intern(self.object))
         except NotJson as error:
@@ -70,7 +70,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """The objects of one source, in its order, with the warnings of the reader."""
+    """The objects of one source (such as a file) in their original order, and the warnings from parsing it."""
 
     source: str
     items: tuple[Item, ...]
@@ -85,10 +85,10 @@ def is_manifest(path: Path) -> bool:
 
 def sources(path: str | Path) -> list[Path]:
     """Return the file ``path``, or a directory's manifests sorted by name. Raises ManifestError if there are none."""
-    place = Path(path)
-    if not place.exists():
+    location = Path(path)
+    if not location.exists():
         raise refusal(str(path), NO_FILE)
-    found = sorted(filter(is_manifest, place.iterdir())) if place.is_dir() else [place]
+    found = sorted(filter(is_manifest, location.iterdir())) if location.is_dir() else [location]
     if not found:
         raise refusal(str(path), NO_MANIFEST)
     return found
@@ -110,13 +110,13 @@ def parse(text: str, source: str = INLINE) -> Manifest:
 def from_documents(documents: list[Document], source: str) -> Manifest:
     """Build a manifest from parsed documents, with the checks of ``parse``."""
     warnings = tuple(Problem(source, warning, each.number) for each in documents for warning in each.warnings)
-    return Manifest(source, unrolled(Item(source, each.value, each) for each in documents), warnings)
+    return Manifest(source, flatten_lists(Item(source, each.value, each) for each in documents), warnings)
 
 
 def from_objects(objects: Iterable[Any], source: str = "<objects>", intern: Interner | None = None) -> Manifest:
     """Build a manifest from copies of dicts or client models, with the checks of ``parse``."""
     intern = intern or Interner()
-    return Manifest(source, unrolled(Item(source, obj).interned(intern) for obj in objects))
+    return Manifest(source, flatten_lists(Item(source, obj).interned(intern) for obj in objects))
 
 
 def interned(manifest: Manifest, intern: Interner) -> Manifest:
@@ -124,12 +124,12 @@ def interned(manifest: Manifest, intern: Interner) -> Manifest:
     return Manifest(manifest.source, tuple(item.interned(intern) for item in manifest.items), manifest.warnings)
 
 
-def unrolled(given: Iterable[Item]) -> tuple[Item, ...]:
-    """The objects of some items, with Lists replaced by their members. Raises ManifestError."""
+def flatten_lists(given: Iterable[Item]) -> tuple[Item, ...]:
+    """Return the items with each List replaced by its members. Raises ManifestError for malformed objects."""
     items: list[Item] = []
     problems: list[Problem] = []
     for item in given:
-        unroll(item, items, problems)
+        _flatten_into(item, items, problems)
         if len(items) > ITEMS_MAX:
             raise refusal(item.source, f"holds too many objects; expected at most {ITEMS_MAX} in one source")
         if len(problems) >= PROBLEMS_MAX:
@@ -144,11 +144,11 @@ def _is_list(obj: Object) -> bool:
     return obj["kind"].endswith("List") and "items" in obj and isinstance(obj["items"], list | None)
 
 
-def unroll(item: Item, items: list[Item], problems: list[Problem]) -> None:
-    """Append the objects of ``item``, which may be a List of Lists, to ``items``, or what is wrong with it to ``problems``."""
-    wrong = _shape(item)
-    if wrong:
-        problems.extend(wrong)
+def _flatten_into(item: Item, items: list[Item], problems: list[Problem]) -> None:
+    """Append the objects of ``item``, which may be a List of Lists, to ``items``. Append any errors to ``problems``."""
+    found = _structure_problems(item)
+    if found:
+        problems.extend(found)
         return
     if not _is_list(item.object):
         items.append(item)
@@ -159,11 +159,11 @@ def unroll(item: Item, items: list[Item], problems: list[Problem]) -> None:
         return
     for index, child in enumerate(children):
         if isinstance(child, dict):
-            child = _typed(child, item.object)
-        unroll(Item(item.source, child, item.document, f"{item.prefix}items[{index}]."), items, problems)
+            child = _with_list_type(child, item.object)
+        _flatten_into(Item(item.source, child, item.document, f"{item.prefix}items[{index}]."), items, problems)
 
 
-def _typed(child: Object, parent: Object) -> Object:
+def _with_list_type(child: Object, parent: Object) -> Object:
     """Fill in the apiVersion and kind that an item of a typed list, such as ``ConfigMapList``, may omit."""
     kind = parent["kind"].removesuffix("List")
     if not kind or ("kind" in child and "apiVersion" in child):
@@ -171,7 +171,7 @@ def _typed(child: Object, parent: Object) -> Object:
     return {"apiVersion": parent["apiVersion"], "kind": kind, **child}
 
 
-def _shape(item: Item) -> list[Problem]:
+def _structure_problems(item: Item) -> list[Problem]:
     """Check that the value is a mapping with apiVersion, kind and name, and report what is missing."""
     value: Any = item.object
     if not isinstance(value, dict):

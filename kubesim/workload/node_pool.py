@@ -1,4 +1,4 @@
-"""The pool and the price of a Node object."""
+"""Read a Node's pool (its node group at the cloud provider) from its labels, and its hourly price from its annotations."""
 
 from math import isfinite
 

@@ -1,4 +1,8 @@
-"""The one reader of nodes: a number, Node objects, groups, rows or node pools, in memory or in a file."""
+"""Turn the ``nodes`` argument of ``Cluster``, or a nodes file, into Node objects.
+
+Nodes can be described as a number, as Node objects, as groups (a count and a template), as table rows (with cpu and memory columns), or
+as node pools (machine types with prices). This module recognises the form and calls its reader.
+"""
 
 import re
 import warnings
@@ -42,9 +46,9 @@ def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
 def read_nodes(path: str | Path, warn: Warn = warnings.warn) -> list[Object]:
     """Return the Nodes of a file."""
     text, source = files.read_text(path), files.source_name(path)
-    if not text.strip():  # what a failed `kubectl get nodes > file` leaves
+    if not text.strip():  # a failed `kubectl get nodes > file` leaves an empty file
         raise refusal(source, "the file is empty; expected Node objects, or a count and a template")
-    if TABLE_HEADER.match(text) and Path(path).is_file():  # a table under another name
+    if TABLE_HEADER.match(text) and Path(path).is_file():  # a CSV table whose file name does not end in .csv
         return read_node_csv(path, warn)
     return parse_nodes(text, source, warn)
 
@@ -66,6 +70,7 @@ def from_entries(entries: Iterable[Any], source: str = "<nodes>", warn: Warn = w
 
 
 def _form(item: Item) -> str:
+    """Classify an entry as "objects" (Nodes or groups), "rows" or "pools". Raises ManifestError if it is none of these."""
     value = item.object
     if not isinstance(value, Mapping) or not OBJECT_FIELDS.isdisjoint(value):
         return "objects"
@@ -81,11 +86,11 @@ def _form(item: Item) -> str:
 def _nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
     nodes: list[Object] = []
     intern = Interner()
-    for form, run in groupby(items, _form):
+    for form, entries in groupby(items, _form):
         if form == "rows":
-            nodes += _row_nodes(list(run), source, warn)
+            nodes += _row_nodes(list(entries), source, warn)
             continue
-        for item in _pool_items(list(run), source) if form == "pools" else run:
+        for item in _pool_items(list(entries), source) if form == "pools" else entries:
             nodes += entry_nodes(item.interned(intern), len(nodes))
             if len(nodes) > NODES_MAX:
                 break
@@ -99,8 +104,8 @@ def _nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
 
 def _row_nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
     try:
-        named = any("name" in item.object for item in items)
-        rows = [{"name": f"node-{number}", **item.object} if named else item.object for number, item in enumerate(items, 1)]
+        has_names = any("name" in item.object for item in items)
+        rows = [{"name": f"node-{number}", **item.object} if has_names else item.object for number, item in enumerate(items, 1)]
         return read_node_csv(rows, lambda text: warn(f"{source}: {text}"))
     except ValueError as error:
         raise refusal(source, str(error)) from error

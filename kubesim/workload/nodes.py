@@ -1,7 +1,7 @@
-"""Make nodes: by count, from a template, or from Node objects and groups.
+"""Build Node objects: from a count, from a template, or from the entries of a nodes file.
 
-A node is described by a Node object: its labels, its taints and ``status.capacity`` (``status.allocatable`` where it differs). The rest
-of the object (addresses, conditions, node info) is the kubelet's to report.
+An entry is a Node object or a *group*, which is a count and a template. A Node object needs only its labels, its taints and
+``status.capacity`` (and ``status.allocatable`` where that differs). The kubelet fills in the rest: addresses, conditions and node info.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -16,12 +16,12 @@ from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.fields import field_problems
-from kubesim.workload.manifests import Item, shown, unrolled
+from kubesim.workload.manifests import Item, flatten_lists, shown
 
 HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 ZONES_MAX = 1000
 # Specific to one machine, and so dropped when a Node is used as a template.
-OWN_FIELDS = {
+MACHINE_SPECIFIC_FIELDS = {
     "metadata.labels": (HOSTNAME,),
     "spec": ("podCIDR", "podCIDRs", "providerID"),
     "status": ("addresses", "conditions", "volumesAttached", "volumesInUse"),
@@ -29,7 +29,7 @@ OWN_FIELDS = {
 }
 NODES_MAX = NODE_COUNT_MAX
 GROUP = Record({"count": whole(0, NODES_MAX), "template": dict, "prefix": str}, required=("count",))
-CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": "110"}
+CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": "110"}  # the default capacity of a node
 
 
 def from_count(count: int, template: Mapping[str, Any] | None = None, prefix: str = "node-", first: int = 1) -> list[Object]:
@@ -40,21 +40,21 @@ def from_count(count: int, template: Mapping[str, Any] | None = None, prefix: st
     if isinstance(count, bool) or not isinstance(count, int) or not 0 <= count <= NODES_MAX:
         raise ValueError(f"the number of nodes is {count}; expected a number from 0 to {NODES_MAX}")
     width = len(str(count + first - 1))
-    like = dict(template or {})
-    for path, keys in OWN_FIELDS.items():
-        like = without(like, path, keys)
-    status = _status(like)
-    return [_named(like, status, f"{prefix}{index:0{width}}") for index in range(first, first + count)]
+    shared = dict(template or {})
+    for path, keys in MACHINE_SPECIFIC_FIELDS.items():
+        shared = without(shared, path, keys)
+    status = _status(shared)
+    return [_build_node(shared, status, f"{prefix}{index:0{width}}") for index in range(first, first + count)]
 
 
 def from_template(template: Mapping[str, Any], name: str) -> Object:
     """Return one node called ``name``, with the standard labels. ``CAPACITY`` fills in what the template omits."""
-    return _named(template, _status(template), name)
+    return _build_node(template, _status(template), name)
 
 
-def named_like(template: Mapping[str, Any]) -> Callable[[str], Object]:
-    """Return ``from_template`` for one template. Its nodes share their status, as those of ``from_count`` do."""
-    return partial(_named, template, _status(template))
+def node_factory(template: Mapping[str, Any]) -> Callable[[str], Object]:
+    """Return a function from a name to a node like ``template``. Its nodes share one status object, as in ``from_count``."""
+    return partial(_build_node, template, _status(template))
 
 
 def _status(template: Mapping[str, Any]) -> Object:
@@ -64,7 +64,7 @@ def _status(template: Mapping[str, Any]) -> Object:
     return status
 
 
-def _named(template: Mapping[str, Any], status: Object, name: str) -> Object:
+def _build_node(template: Mapping[str, Any], status: Object, name: str) -> Object:
     metadata = dict(template.get("metadata") or {})
     metadata["name"] = name
     metadata["labels"] = {
@@ -82,19 +82,19 @@ def _named(template: Mapping[str, Any], status: Object, name: str) -> Object:
 
 
 def with_zones(nodes: Sequence[Object], zones: int) -> list[Object]:
-    """Put the nodes that have no zone into ``zone-1`` to ``zone-N`` in turn; 0 changes nothing."""
+    """Assign the nodes that have no zone to ``zone-1`` to ``zone-N``, round-robin. With 0 zones, nothing changes."""
     if type(zones) is not int or not 0 <= zones <= ZONES_MAX:
         raise ValueError(f"the number of zones is {zones!r}; expected a number from 0 to {ZONES_MAX}")
     result = list(nodes)
     unzoned = [index for index, node in enumerate(nodes) if zones and ZONE not in node["metadata"]["labels"]]
-    for turn, index in enumerate(unzoned):
+    for number, index in enumerate(unzoned):
         metadata = nodes[index]["metadata"]
-        result[index] = {**nodes[index], "metadata": {**metadata, "labels": {**metadata["labels"], ZONE: f"zone-{turn % zones + 1}"}}}
+        result[index] = {**nodes[index], "metadata": {**metadata, "labels": {**metadata["labels"], ZONE: f"zone-{number % zones + 1}"}}}
     return result
 
 
 def not_ready_warnings(nodes: Iterable[Object]) -> list[Problem]:
-    """A warning for each node that is given as unhealthy: it either stays down or starts healthy."""
+    """Return a warning for each node whose manifest says that it is unhealthy. Such a node either stays down or starts healthy."""
     suspects = (node for node in nodes if node.get("spec") or "conditions" in (node.get("status") or ()))
     return [Problem(f"Node {node['metadata'].get('name')}", text) for node in suspects if (text := _health_warning(node))]
 
@@ -103,7 +103,7 @@ def _health_warning(node: Object) -> str:
     if is_down(node):
         return "its Ready condition is not True, so it stays down and runs no Pods; remove status.conditions to start it"
     cleared = ", ".join(dict.fromkeys(_cleared_problems(node)))
-    return cleared and f"it starts healthy, without {cleared}; set spec.unschedulable to keep Pods away"
+    return f"it starts healthy, without {cleared}; set spec.unschedulable to keep Pods away" if cleared else ""
 
 
 def _cleared_problems(node: Object) -> Iterable[str]:
@@ -118,20 +118,21 @@ def _cleared_problems(node: Object) -> Iterable[str]:
 
 
 def entry_nodes(item: Item, before: int) -> list[Object]:
-    """Return the Nodes of a Node, a list of Nodes or a group. Unnamed ones are numbered after the ``before`` earlier nodes."""
+    """Return the Nodes of one entry: a Node, a List or a group. ``before`` counts earlier nodes; default names continue from it."""
     value: Any = item.object
     if isinstance(value, dict) and "kind" not in value and not value.keys().isdisjoint(GROUP.fields):
-        return _group(item, before)
-    return [_valid(each, from_template(_decoded(each), each.object["metadata"].get("name", ""))) for each in unrolled([item])]
+        return _group_nodes(item, before)
+    return [_validated(each, from_template(_decoded(each), each.object["metadata"].get("name", ""))) for each in flatten_lists([item])]
 
 
-def _group(item: Item, before: int) -> list[Object]:
-    """``{count: 3, template: {metadata, spec, status}, prefix: "gpu-"}``."""
+def _group_nodes(item: Item, before: int) -> list[Object]:
+    """Return the Nodes of a group such as ``{count: 3, template: {metadata, spec, status}, prefix: "gpu-"}``."""
     group = check(item.object, GROUP, item.source, item.document, item.prefix.rstrip("."))
-    template, prefix = Item(item.source, group.get("template", {}), item.document, f"{item.prefix}template."), group.get("prefix")
+    template = Item(item.source, group.get("template", {}), item.document, f"{item.prefix}template.")
+    prefix = group.get("prefix")
     nodes = from_count(group["count"], _decoded(template), prefix or "node-", 1 if prefix else before + 1)
     if nodes:
-        _valid(template, nodes[0])
+        _validated(template, nodes[0])
     return nodes
 
 
@@ -147,8 +148,8 @@ def _decoded(item: Item) -> Object:
     return without(schema.clean(item.object, definition), "metadata", SERVER_FIELDS | {"namespace"})
 
 
-def _valid(item: Item, node: Object) -> Object:
-    """Return a Node that its kubelet can register. Raises ManifestError for any other."""
+def _validated(item: Item, node: Object) -> Object:
+    """Return ``node`` if an apiserver would accept it. Otherwise raise ManifestError with the location of ``item``."""
     from kubesim.api.kinds import KINDS
     from kubesim.api.kinds.parts.judgement import create_errors
 

@@ -1,4 +1,7 @@
-"""Node pools: the kinds of node that can be bought, with their prices (docs/reference/file-formats.md has the format)."""
+"""Node pools: the types of node that can be bought, with their prices.
+
+Node autoscalers and capacity planning choose new nodes from them. docs/reference/file-formats.md describes the file format.
+"""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -27,10 +30,15 @@ PoolSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 @dataclass(frozen=True)
 class Pool:
-    """Nodes of one kind. ``price`` is that of one node; ``min`` and ``max`` count existing nodes too.
+    """One type of node, and the limits on how many of them a cluster may have.
 
-    Autoscalers also read ``provision_time_ns`` (from a request to a ready node), ``capacity_type``, and ``spot_price``: the price of
-    the same machine as a spot node.
+    Attributes:
+        price: The price of one node.
+        selector: A label selector for the existing nodes that belong to the pool.
+        min: The minimum number of nodes, including existing ones. ``max`` is the maximum.
+        count: The number of nodes to create at the start.
+        provision_time_ns: The time from an autoscaler's request until the node is ready.
+        spot_price: The price of the same machine as a spot node.
     """
 
     name: str
@@ -52,7 +60,7 @@ class Pool:
         return selectors.parse(self.selector).matches(labels_of(node)) if self.selector else pool_of(node) == self.name
 
     def template(self, zone: str, like: Object | None = None) -> Object:
-        """The template of a new node, based on the template ``like``. Raises ValueError if neither gives a size."""
+        """Return a Node template for ``zone``, based on the template ``like``. Raises ValueError if neither has cpu and memory."""
         like = like or {"metadata": {}}
         allocatable = {**like.get("status", {}).get("allocatable", {}), **{name: str(amount) for name, amount in self.allocatable.items()}}
         if not allocatable.keys() >= {"cpu", "memory"}:
@@ -65,9 +73,13 @@ class Pool:
         return {"metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}}
 
     def fresh_nodes(self, members: Sequence[Object], templates: NodeTemplates) -> dict[str, NodeTemplate]:
-        """A new node in each of its zones, like its ``members``. Without members, it has the storage drivers of the cluster."""
+        """Return the template of a new node for each of the pool's zones, modelled on its existing nodes, ``members``.
+
+        If there are no members, the new nodes get the storage drivers that are usual in the cluster.
+        """
         zones = self.zones or sorted({self.labels[ZONE]} if ZONE in self.labels else set(map(zone_of, members or templates.nodes)) - {""})
-        drivers, fresh = () if members else templates.usual_drivers(templates.nodes), {}
+        drivers = () if members else templates.usual_drivers(templates.nodes)
+        fresh = {}
         for zone in zones or [""]:
             like = templates.of(members, zone)
             node = self.template(zone, like.node)
@@ -77,17 +89,18 @@ class Pool:
 
 
 def pool_groups(pools: Sequence[Pool]) -> list[Object]:
-    """``count`` nodes of each pool, spread evenly over its zones, as groups for ``make_nodes``."""
+    """Return the entries for ``make_nodes`` that create ``count`` nodes of each pool, spread evenly over its zones."""
     groups = []
     for pool in (pool for pool in pools if pool.count):
-        for index, zone in enumerate(zones := pool.zones or ("",)):
+        zones = pool.zones or ("",)
+        for index, zone in enumerate(zones):
             count = len(range(index, pool.count, len(zones)))
             groups.append({"count": count, "template": pool.template(zone), "prefix": name_prefix(pool.name, zone)})
     return groups
 
 
 def unfilled(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
-    """The pools that none of these nodes belongs to."""
+    """Return the pools that none of ``nodes`` belongs to."""
     return [pool for pool in pools if not any(map(pool.has, nodes))]
 
 
@@ -102,7 +115,7 @@ def holds_pools(source: Any) -> bool:
 
 
 def name_prefix(*words: str) -> str:
-    """The start of a valid node name that contains these words."""
+    """Join the words into a valid prefix for node names."""
     return "-".join(filter(None, words)).lower().replace("_", "-")[:50].rstrip(".-") + "-"
 
 
@@ -136,7 +149,7 @@ POOL = Record(
 
 
 def read_pools(source: PoolSource) -> list[Pool]:
-    """The pools of a file, of ``{"pools": [...]}``, or of that list. Raises ManifestError with the line of each problem."""
+    """Read the pools of a file, of ``{"pools": [...]}``, or of that list. Raises ManifestError with the line of each problem."""
     if not isinstance(source, str | Path):
         return check_pools(source, "<pools>", None)
     document = files.load_document(source)
@@ -146,20 +159,20 @@ def read_pools(source: PoolSource) -> list[Pool]:
 def check_pools(value: Any, name: str, document: files.Document | None) -> list[Pool]:
     """Like ``read_pools``, for the parsed content of the source ``name``."""
     value = Interner()(value)
-    entries, at = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
+    entries, path = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
     if not isinstance(entries, list) or not 0 < len(entries) <= POOLS_MAX:
         raise refusal(name, f'expected "pools:" with a list of 1 to {POOLS_MAX} pools, each with a name and a price')
-    checked = check(entries, list_of(POOL), name, document, at)
+    checked = check(entries, list_of(POOL), name, document, path)
     pools = [Pool(**{f"{key}_ns" if key == "provision_time" else key: value for key, value in entry.items()}) for entry in checked]
     checker = Checker(name, document)
     for index, pool in enumerate(pools):
         if pool.min > pool.max:
-            checker.complain(f"{at}[{index}].min", "is larger than max")
+            checker.complain(f"{path}[{index}].min", "is larger than max")
         if pool.capacity_type == SPOT and pool.spot_price is not None:
-            checker.complain(f"{at}[{index}].spot_price", "the pool is spot already; expected its price in price")
+            checker.complain(f"{path}[{index}].spot_price", "the pool is spot already; expected its price in price")
         if len(pool.zones) > ZONES_MAX:
-            checker.complain(f"{at}[{index}].zones", f"has {len(pool.zones):,} zones; expected at most {ZONES_MAX:,}")
+            checker.complain(f"{path}[{index}].zones", f"has {len(pool.zones):,} zones; expected at most {ZONES_MAX:,}")
         if any(other.name == pool.name for other in pools[:index]):
-            checker.complain(f"{at}[{index}].name", f'Duplicate value: "{pool.name}"')
+            checker.complain(f"{path}[{index}].name", f'Duplicate value: "{pool.name}"')
     checker.finish()
     return pools

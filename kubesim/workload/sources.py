@@ -26,12 +26,13 @@ def load(*sources: Any, render: Render, recursive: bool = False, intern: Interne
         sources: Paths, YAML or JSON strings, dicts, client models, manifests, or iterables of these.
         render: Runs ``kubectl kustomize`` and ``helm template``.
         recursive: Also read the subfolders of a folder.
-        intern: Copies the objects.
+        intern: Makes deep copies of the objects, in which equal parts are shared.
 
     Raises:
         ManifestError: A source cannot be read, or files were given and no source holds an object.
     """
-    reader, intern = _Reader(render, recursive), intern or Interner()
+    reader = _Reader(render, recursive)
+    intern = intern or Interner()
     parts: list[Manifest] = []
     for in_memory, group in groupby(_flattened(sources), is_object):
         if in_memory:
@@ -81,7 +82,7 @@ def _with_kind(model: Any) -> Any:
 
 
 class _Reader:
-    """Reads paths and strings, and notes what it skips."""
+    """Reads paths and strings into manifests, and collects warnings about the files that it skips."""
 
     def __init__(self, render: Render, recursive: bool) -> None:
         self._render = render
@@ -99,7 +100,7 @@ class _Reader:
         if str(source).startswith(("http://", "https://", "oci://")):
             raise refusal(str(source), "URLs are not supported; download the file first")
         try:
-            return self._path(Path(source).expanduser())
+            return self._read_path(Path(source).expanduser())
         except OSError as error:
             raise refusal(str(error.filename or source), f"cannot be read: {error.strerror}") from None
 
@@ -109,30 +110,30 @@ class _Reader:
             self.empty.append(source)
         return manifests.from_documents(documents, source)
 
-    def _path(self, path: Path) -> list[Manifest]:
+    def _read_path(self, path: Path) -> list[Manifest]:
         if path.is_dir():
-            return self._folder(path)
+            return self._read_folder(path)
         if not path.exists():
             raise refusal(str(path), manifests.NO_FILE)
         if path.name in KUSTOMIZATIONS and _is_kustomization(path):
-            return self._kustomization(path)
+            return self._read_kustomization(path)
         if path.name == CHART or path.suffix == ".tgz":
-            return [self._chart(path.parent if path.name == CHART else path)]
+            return [self._read_chart(path.parent if path.name == CHART else path)]
         return [self._parse(files.read_text(path), str(path))]
 
-    def _folder(self, folder: Path) -> list[Manifest]:
+    def _read_folder(self, folder: Path) -> list[Manifest]:
         paths = list(self._walk(folder, FOLDER_DEPTH_MAX if self._recursive else 0, set()))
         if not paths:
             has_more = any(self._walk(folder, FOLDER_DEPTH_MAX, set()))
             raise refusal(str(folder), manifests.NO_MANIFEST + ("; add -R (recursive=True) to read its subfolders" if has_more else ""))
         # A base is read only through the overlays that include it.
         included = {each.resolve() for path in paths if path.name in KUSTOMIZATIONS for each in _references(path)}
-        return [part for path in paths if path.parent.resolve() not in included for part in self._entry(path)]
+        return [part for path in paths if path.parent.resolve() not in included for part in self._read_folder_entry(path)]
 
-    def _entry(self, path: Path) -> list[Manifest]:
+    def _read_folder_entry(self, path: Path) -> list[Manifest]:
         """Read a file that was found in a folder, where other tools' files may lie among the manifests."""
         if path.name in (*KUSTOMIZATIONS, CHART):
-            return self._path(path)
+            return self._read_path(path)
         documents = files.load_documents(path)
         if any(isinstance(each.value, dict) and each.value.keys() & {"apiVersion", "kind", "metadata", "spec"} for each in documents):
             return [manifests.from_documents(documents, str(path))]
@@ -158,36 +159,40 @@ class _Reader:
             elif any(map(manifests.is_manifest, path.rglob("*"))):
                 self.warnings.append(Problem(str(path), "skipped: add -R (recursive=True) to read subfolders"))
 
-    def _kustomization(self, path: Path) -> list[Manifest]:
-        listed = _references(path)
-        if _fields(path).keys() <= {"apiVersion", "kind", "resources"} and listed and all(each.is_file() for each in listed):
-            return [self._parse(files.read_text(each), str(each)) for each in listed]  # a plain list needs no kubectl
-        text = self._render(["kubectl", "kustomize", _argument(path.parent)], str(path))
+    def _read_kustomization(self, path: Path) -> list[Manifest]:
+        references = _references(path)
+        if (
+            _top_level_fields(path).keys() <= {"apiVersion", "kind", "resources"}
+            and references
+            and all(each.is_file() for each in references)
+        ):
+            return [self._parse(files.read_text(each), str(each)) for each in references]  # a mere list of files needs no kubectl
+        text = self._render(["kubectl", "kustomize", _path_argument(path.parent)], str(path))
         return [self._parse(text, f"{path.parent} (rendered)")]
 
-    def _chart(self, path: Path) -> Manifest:
-        text = self._render(["helm", "template", "--include-crds", _argument(path)], str(path))
+    def _read_chart(self, path: Path) -> Manifest:
+        text = self._render(["helm", "template", "--include-crds", _path_argument(path)], str(path))
         rendered = self._parse(text, f"{path} (rendered)")
         return Manifest(rendered.source, tuple(filter(_is_installed, rendered.items)), rendered.warnings)
 
 
-def _argument(path: Path) -> str:
+def _path_argument(path: Path) -> str:
     """Format a path so that kubectl and helm cannot mistake it for a flag or a repository."""
     return str(path) if path.is_absolute() else f"./{path}"
 
 
-def _fields(path: Path) -> dict[str, Any]:
+def _top_level_fields(path: Path) -> dict[str, Any]:
     return next((each.value for each in files.load_documents(path) if isinstance(each.value, dict)), {})
 
 
 def _is_kustomization(path: Path) -> bool:
     """Whether a file is a kustomize Kustomization. Flux has a resource of the same kind, often with the same file name."""
-    return "fluxcd.io" not in str(_fields(path).get("apiVersion"))
+    return "fluxcd.io" not in str(_top_level_fields(path).get("apiVersion"))
 
 
 def _references(path: Path) -> list[Path]:
     """The files and folders that a kustomization includes."""
-    lists = map(_fields(path).get, ("resources", "bases", "components"))
+    lists = map(_top_level_fields(path).get, ("resources", "bases", "components"))
     return [path.parent / str(name) for names in lists if isinstance(names, list) for name in names]
 
 

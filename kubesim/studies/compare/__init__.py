@@ -1,4 +1,4 @@
-"""Run one workload on several variants of a cluster."""
+"""Run one workload on several variants of a cluster's configuration, and compare their metrics."""
 
 from functools import partial
 

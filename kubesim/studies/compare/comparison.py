@@ -1,4 +1,8 @@
-"""The result of ``compare``: each metric of each variant against the baseline, paired by seed."""
+"""The result of ``compare``, which runs one workload on several variants of a cluster with the same seeds.
+
+The first variant is the baseline. For each metric, every other variant's runs are paired with the baseline's runs by seed. The
+confidence interval of the paired differences determines a verdict such as "better", "worse" or "within noise".
+"""
 
 from math import isclose
 from pathlib import Path
@@ -8,24 +12,24 @@ from kubesim.report import Report
 from kubesim.results import Table
 from kubesim.results.metrics import describe
 from kubesim.studies.compare import report as comparison_report
+from kubesim.studies.compare.custom_metrics import DIRECTIONS
 from kubesim.studies.compare.intervals import mean_interval
-from kubesim.studies.compare.own_metrics import DIRECTIONS
 from kubesim.studies.sweep.run import load_sweep
 
-SAME_FRACTION = 0.0005
-SAME_SECONDS = 0.0025  # a Pod takes 2 ms longer to start without a batch queue
-BySeed = dict[int, float]
+SAME_FRACTION = 0.0005  # the relative tolerance of the verdict "same"
+SAME_SECONDS = 0.0025  # the absolute tolerance for times: a Pod takes 2 ms longer to start without a batch queue
+BySeed = dict[int, float]  # the value of one metric for each seed
 
 
 class Comparison:
-    """Variants side by side. In a notebook it displays as its report.
+    """The metrics of several variants of a cluster, side by side. In a notebook it displays as its report.
 
     Attributes:
-        variants: Their names; the first is the baseline.
-        runs: A row per variant and seed, with its metrics or its error.
+        variants: The names of the variants; the first is the baseline.
+        runs: A row per variant and seed, with the run's metrics or its error.
         table: A row per metric and variant: the mean, the mean difference from the baseline with its 95 % interval, and a verdict.
-        owners: The same for the job metrics of each owner; empty if no job has one.
-        warnings: Failed runs, and what else limits the comparison.
+        owners: Like ``table``, for the job metrics of each owner (a user or team in the trace); empty if no job has an owner.
+        warnings: Messages about failed runs and about other limits of the comparison.
     """
 
     def __init__(self, runs: Table) -> None:
@@ -36,14 +40,17 @@ class Comparison:
         metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error", "mode", "mode_reason")]
         self.table = Table.from_rows(row for metric in metrics for row in self._rows(self.runs, metric))
         self.owners = Table.from_rows(
-            {"owner": owner, **row} for owner, own in _by_owner(runs).items() for metric in own.names[2:] for row in self._rows(own, metric)
+            {"owner": owner, **row}
+            for owner, owner_runs in _by_owner(runs).items()
+            for metric in owner_runs.names[2:]  # the columns after "variant" and "seed"
+            for row in self._rows(owner_runs, metric)
         )
         self.warnings = _warnings(runs)
         self._details = {run["variant"]: run["details"] for run in runs if run.get("details")}
 
     @classmethod
     def load(cls, folder: str | Path) -> Self:
-        """Read the output folder of ``compare``, written by this or an earlier release. Raises ValueError for any other."""
+        """Read the output folder of ``compare``, written by this or an earlier release. Raises ValueError for any other folder."""
         runs = load_sweep(folder)
         if "variant" not in runs.columns:
             raise ValueError(f"{folder} holds no runs of a comparison; load_sweep reads those of a sweep")
@@ -51,17 +58,20 @@ class Comparison:
 
     @property
     def tables(self) -> dict[str, Table]:
-        """The tables by the names of their files."""
+        """The tables, keyed by the names of the files that they are saved as."""
         return {"runs": self.runs, "comparison": self.table, **({"owners": self.owners} if len(self.owners) else {})}
 
     def _rows(self, runs: Table, metric: str) -> list[dict[str, Any]]:
+        """Return a row for each variant that compares ``metric`` with the baseline. Return no rows if no run has a value."""
         values: dict[str, BySeed] = {variant: {} for variant in self.variants}
         for variant, seed, value in zip(runs["variant"], runs["seed"], runs[metric]):
             if value is not None:
                 values[variant][seed] = value
         baseline = values[self.variants[0]]
         better = self._directions.get(metric, describe(metric).better)
-        rows = [{"metric": metric, "variant": variant, **_against(metric, own, baseline, better)} for variant, own in values.items()]
+        rows = [
+            {"metric": metric, "variant": name, **_paired_summary(metric, by_seed, baseline, better)} for name, by_seed in values.items()
+        ]
         return rows if any(values.values()) else []
 
     def answer(self) -> str:
@@ -84,32 +94,41 @@ class Comparison:
 
 
 def _by_owner(runs: Table) -> dict[str, Table]:
-    """For each owner, a row per run with its variant, its seed and the owner's metrics."""
+    """Return a table for each owner. It has a row per run, with the variant, the seed and that owner's job metrics."""
     rows: dict[str, list[dict[str, Any]]] = {}
     for run in runs:
         for row in Table(run.get("owners") or {}):
             rows.setdefault(row.pop("owner"), []).append({"variant": run["variant"], "seed": run["seed"], **row})
-    return {owner: Table.from_rows(own) for owner, own in rows.items()}
+    return {owner: Table.from_rows(owner_rows) for owner, owner_rows in rows.items()}
 
 
-def _against(metric: str, own: BySeed, baseline: BySeed, better: int) -> dict[str, Any]:
-    pairs = [] if own is baseline else [(value, baseline[seed]) for seed, value in own.items() if seed in baseline]
+def _paired_summary(metric: str, values: BySeed, baseline: BySeed, better: int) -> dict[str, Any]:
+    """Compare one variant's values with the baseline's. ``better`` is 1 if higher is better, -1 if lower is, and 0 if neither is."""
+    pairs = [] if values is baseline else [(value, baseline[seed]) for seed, value in values.items() if seed in baseline]
     differences = [value - base for value, base in pairs]
     difference, low, high = mean_interval(differences)
-    is_same = bool(pairs) and all(_is_same(metric, *pair) for pair in pairs)
-    verdict = "baseline" if own is baseline else "same" if is_same else _verdict(low, high, better)
-    mean = mean_interval(list(own.values()))[0]
+    if values is baseline:
+        verdict = "baseline"
+    elif pairs and all(_is_same(metric, *pair) for pair in pairs):
+        verdict = "same"
+    else:
+        verdict = _verdict(low, high, better)
+    mean, _, _ = mean_interval(list(values.values()))
     return {"mean": mean, "difference": difference, "low": low, "high": high, "pairs": len(pairs), "verdict": verdict}
 
 
 def _is_same(metric: str, value: float, base: float) -> bool:
-    """Counts must be equal. Means over time also move with the milliseconds that a run takes to start and to settle."""
+    """Return whether two values count as equal.
+
+    Counts must match exactly. Other values get a tolerance, because they vary with the milliseconds that a run takes to start and end.
+    """
     if isinstance(value, int):
         return value == base
     return isclose(value, base, rel_tol=SAME_FRACTION, abs_tol=SAME_SECONDS if metric.endswith("_seconds") else 0)
 
 
 def _verdict(low: float | None, high: float | None, better: int) -> str:
+    """Return the verdict for a mean difference whose confidence interval is ``low`` to ``high``."""
     if low is None or high is None:
         return "too few seeds"
     if low <= 0 <= high:

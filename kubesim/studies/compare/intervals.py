@@ -22,7 +22,7 @@ def t_critical(degrees: int) -> float:
 
 
 def mean_interval(values: Sequence[float]) -> tuple[float | None, float | None, float | None]:
-    """Return the mean and the two ends of its interval. One value has no interval, and none has no mean."""
+    """Return the mean and the bounds of its confidence interval. The bounds are None for one value; all three are None for no values."""
     if len(values) < 2:
         return (float(values[0]) if values else None), None, None
     mean, margin = fmean(values), t_critical(len(values) - 1) * stdev(values) / sqrt(len(values))

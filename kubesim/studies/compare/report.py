@@ -1,4 +1,9 @@
-"""The parts of a comparison's report."""
+"""Build the report of a ``Comparison``: the summary sentences, the tables of metrics and the charts.
+
+A comparison runs one workload on several variants of a cluster; the first variant is the baseline. The ``table`` arguments have a row
+per metric and variant, with the mean, the difference from the baseline, the bounds of that difference, and a verdict such as "better".
+Charts are drawn from the *details* that ``details_of`` extracts from each variant's run with the first seed.
+"""
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -13,16 +18,21 @@ from kubesim.results import Results, Table, sections, service_sections
 from kubesim.results.metrics import JOB_METRICS, METRICS, SERVICE_METRICS, describe
 
 Row = Mapping[str, Any]
-MAPS_MAX, CAUSES_MAX = 4, 8
-NOT_SHOWN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds", "nodes_removed", "autoscaler_evictions")
-JOBS_SHOWN = ("job_completion_mean_seconds", "job_completion_p99_seconds", "job_slowdown_mean", "job_slowdown_p99")
-LIKE_PODS = {"jobs_unscheduled": "pods_unscheduled", **{f"job_wait_{each}_seconds": f"wait_{each}_seconds" for each in ("mean", "p99")}}
-ZERO_NOT_SHOWN = (
+CHARTS_MAX = 4  # limits both the heat maps of nodes and the charts of ready Pods
+CAUSES_MAX = 8  # rows per variant in the table "Why Pods wait"
+ALWAYS_HIDDEN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds", "nodes_removed", "autoscaler_evictions")
+SHOWN_JOB_METRICS = ("job_completion_mean_seconds", "job_completion_p99_seconds", "job_slowdown_mean", "job_slowdown_p99")
+POD_EQUIVALENTS = {  # a job metric is hidden if its means equal those of the corresponding Pod metric
+    "jobs_unscheduled": "pods_unscheduled",
+    "job_wait_mean_seconds": "wait_mean_seconds",
+    "job_wait_p99_seconds": "wait_p99_seconds",
+}
+HIDDEN_IF_ZERO = (
     *("pods_failed", "evictions", "launches_failed", "jobs_timed_out", "suspensions"),
     *("work_lost_cpu_seconds", "work_lost_gpu_seconds"),
 )
-OWNERS_SHOWN = ("job_wait_mean_seconds", "job_slowdown_mean")
-FIRST_IN_ANSWER = (
+SHOWN_OWNER_METRICS = ("job_wait_mean_seconds", "job_slowdown_mean")
+SUMMARY_ORDER = (  # the metrics that a summary sentence prefers to name, most important first
     *("unserved_demand", "availability", "replica_hours"),
     *("pods_unscheduled", "pods_failed", "job_wait_mean_seconds", "wait_mean_seconds"),
     *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
@@ -31,7 +41,7 @@ COLOURS = {"better": "good", "worse": "bad"}
 
 
 def details_of(results: Results) -> dict[str, Any]:
-    """Return what the report shows of one run. It is stored in the journal, so it is part of the output format."""
+    """Return the data for the charts of one run. It is saved in the output folder, so its keys are part of the output format."""
     series = results.series
     return {
         "resources": sections.by_scarcity(series),
@@ -46,42 +56,46 @@ def details_of(results: Results) -> dict[str, Any]:
 
 
 def _service_details(results: Results) -> dict[str, Any]:
-    """The ready Pods over time of the first Services and workloads, if the run was about them. Those with a demand come first."""
-    rows = sorted(results.services, key=lambda row: row["unserved_demand"] is None)[:MAPS_MAX] if results.lead() else []
+    """Return the ready Pods over time of a few Services and workloads, those with a demand first, if the run had demand or faults."""
+    rows = sorted(results.services, key=lambda row: row["unserved_demand"] is None)[:CHARTS_MAX] if results.lead() else []
     ready = {service_sections.name_of(row): service_sections.lines(results.replicas, row, "ready")["ready"] for row in rows}
     return {"ready": ready} if ready else {}
 
 
-def _shown(table: Table) -> dict[str, list[Row]]:
-    """The rows of each metric that is worth showing. Total cost only means something for work that finishes."""
+def _rows_to_show(table: Table) -> dict[str, list[Row]]:
+    """Return the rows of each metric that is worth showing. Total cost is shown if the work finishes, and cost per hour otherwise."""
     rows: dict[str, list[Row]] = {}
     for row in table:
         rows.setdefault(row["metric"], []).append(row)
-    costs = ("cost_per_hour", "cost_in_use_per_hour") if "makespan_seconds" in rows else ("cost", "cost_in_use")
+    hidden_costs = ("cost_per_hour", "cost_in_use_per_hour") if "makespan_seconds" in rows else ("cost", "cost_in_use")
     means = defaultdict(list, {metric: [row["mean"] for row in each] for metric, each in rows.items()})
-    absent = [metric for metric in ZERO_NOT_SHOWN if not any(means[metric])]
-    absent += [metric for metric, of_pods in LIKE_PODS.items() if means[metric] == means[of_pods]]
-    absent += [] if means["unserved_demand"] or any(means["outages"]) else SERVICE_METRICS
-    absent += [] if means["nodes_launched"] else ["node_hours"]
-    absent += [metric for metric in JOB_METRICS if metric not in (*JOBS_SHOWN, *LIKE_PODS, *ZERO_NOT_SHOWN)]
-    return {metric: each for metric, each in rows.items() if metric not in (*NOT_SHOWN, *costs, *absent)}
+    irrelevant = [metric for metric in HIDDEN_IF_ZERO if not any(means[metric])]
+    irrelevant += [metric for metric, pod_metric in POD_EQUIVALENTS.items() if means[metric] == means[pod_metric]]
+    irrelevant += [] if means["unserved_demand"] or any(means["outages"]) else SERVICE_METRICS
+    irrelevant += [] if means["nodes_launched"] else ["node_hours"]
+    irrelevant += [metric for metric in JOB_METRICS if metric not in (*SHOWN_JOB_METRICS, *POD_EQUIVALENTS, *HIDDEN_IF_ZERO)]
+    return {metric: each for metric, each in rows.items() if metric not in (*ALWAYS_HIDDEN, *hidden_costs, *irrelevant)}
 
 
 def answer(table: Table, variants: Sequence[str]) -> str:
-    """Return a line for each variant but the baseline."""
-    shown = _shown(table).values()
-    return "\n".join(_finding(name, variants[0], [(rows[index], rows[0]) for rows in shown]) for index, name in enumerate(variants[1:], 1))
+    """Return one summary sentence per line, for each variant except the baseline."""
+    shown = _rows_to_show(table).values()
+    return "\n".join(
+        _summary_sentence(name, variants[0], [(rows[index], rows[0]) for rows in shown]) for index, name in enumerate(variants[1:], 1)
+    )
 
 
-def _finding(name: str, baseline: str, pairs: list[tuple[Row, Row]]) -> str:
-    decided = sorted((pair for pair in pairs if _is_decided(pair[0])), key=_importance)
-    parts = []
-    for verdict in dict.fromkeys(row["verdict"] for row, _ in decided):
-        (row, base), *rest = (pair for pair in decided if pair[0]["verdict"] == verdict)
-        metric, others = describe(row["metric"]), f" and {counted(len(rest), 'other metric')}" if rest else ""
-        parts.append(f"{verdict} in {metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])}){others}")
-    if parts:
-        return f"Against {baseline}, {name} is {', but '.join(parts)}."
+def _summary_sentence(name: str, baseline: str, pairs: list[tuple[Row, Row]]) -> str:
+    """Describe how the variant ``name`` differs from the baseline. ``pairs`` has (variant's row, baseline's row) for each metric."""
+    differing = sorted((pair for pair in pairs if _has_clear_difference(pair[0])), key=_importance)
+    clauses = []
+    for verdict in dict.fromkeys(row["verdict"] for row, _ in differing):
+        (row, base), *rest = (pair for pair in differing if pair[0]["verdict"] == verdict)
+        metric = describe(row["metric"])
+        others = f" and {counted(len(rest), 'other metric')}" if rest else ""
+        clauses.append(f"{verdict} in {metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])}){others}")
+    if clauses:
+        return f"Against {baseline}, {name} is {', but '.join(clauses)}."
     verdicts = {row["verdict"] for row, _ in pairs if row["pairs"]}
     if verdicts == {"same"}:
         return f"{name} gives the same results as {baseline}."
@@ -90,34 +104,38 @@ def _finding(name: str, baseline: str, pairs: list[tuple[Row, Row]]) -> str:
     return f"There are too few runs to tell {name} from {baseline}."
 
 
-def _is_decided(row: Row) -> bool:
+def _has_clear_difference(row: Row) -> bool:
+    """Return whether the verdict is "better" or "worse". For a metric that is not in ``METRICS``, "higher" and "lower" count too."""
     return row["verdict"] in COLOURS or (row["verdict"] in ("higher", "lower") and row["metric"] not in METRICS)
 
 
 def _importance(pair: tuple[Row, Row]) -> tuple[int, float]:
+    """Return a sort key: the position in ``SUMMARY_ORDER``, then the largest difference (relative, except for percentages)."""
     row, base = pair
-    rank = FIRST_IN_ANSWER.index(row["metric"]) if row["metric"] in FIRST_IN_ANSWER else len(FIRST_IN_ANSWER)
+    rank = SUMMARY_ORDER.index(row["metric"]) if row["metric"] in SUMMARY_ORDER else len(SUMMARY_ORDER)
     is_share = describe(row["metric"]).format(0).endswith("%")
-    return rank, -abs(row["difference"]) / (1 if is_share else max(abs(row["mean"]), abs(base["mean"])) or 1)
+    scale = 1 if is_share else max(abs(row["mean"]), abs(base["mean"])) or 1
+    return rank, -abs(row["difference"]) / scale
 
 
 def metrics_section(table: Table, variants: Sequence[str], seed_count: int) -> Section:
-    """Return the one table: a row per metric and a column per variant."""
-    rows = [(describe(metric).label, *map(_cell, each)) for metric, each in _shown(table).items()]
+    """Return the main table of the report, with a row per metric and a column per variant."""
+    rows = [(describe(metric).label, *map(_cell, each)) for metric, each in _rows_to_show(table).items()]
     text = f"Means of {counted(seed_count, 'seed')}, with the difference from {variants[0]} and its paired 95 % confidence interval."
     return Section("Metrics", ("metric", *variants), rows, text)
 
 
 def owner_sections(owners: Table, variants: Sequence[str]) -> list[Section]:
-    """Return the table of each owner's waits and slowdown, if the jobs have owners."""
+    """Return the table of the mean wait and slowdown of each owner (a user or team), or nothing if the jobs have no owners."""
     cells: dict[tuple[str, str], list[Cell]] = {}
     for row in owners:
-        if row["metric"] in OWNERS_SHOWN:
+        if row["metric"] in SHOWN_OWNER_METRICS:
             cells.setdefault((row["owner"] or "none", describe(row["metric"]).label), []).append(_cell(row))
     return [Section("Jobs by owner", ("owner", "metric", *variants), [(*key, *each) for key, each in cells.items()])] if cells else []
 
 
 def _cell(row: Row) -> Cell:
+    """Format a mean, with a note on its difference from the baseline. Differences of percentages are in percentage points (pp)."""
     show = describe(row["metric"]).format
     if show is duration:
         show = partial(duration, like=row["mean"] or row["difference"])
@@ -129,10 +147,10 @@ def _cell(row: Row) -> Cell:
 
 
 def detail_sections(details: Mapping[str, Row], seed: int) -> list[Section]:
-    """Return the charts and causes of each variant's run with the first seed."""
+    """Return the charts and the causes of waiting. ``details`` maps each variant to the ``details_of`` its run with ``seed``."""
     if not details:
         return []
-    maps = [heat_map(name, **each["nodes"]) for name, each in list(details.items())[:MAPS_MAX] if each["nodes"]["names"]]
+    maps = [heat_map(name, **each["nodes"]) for name, each in list(details.items())[:CHARTS_MAX] if each["nodes"]["names"]]
     causes = [(name, *row) for name, each in details.items() for row in each["causes"]]
     return [
         *_ready_over_time(details, seed),
@@ -144,7 +162,8 @@ def detail_sections(details: Mapping[str, Row], seed: int) -> list[Section]:
 
 
 def _ready_over_time(details: Mapping[str, Row], seed: int) -> list[Section]:
-    first, charts = next(iter(details.values())), []
+    first = next(iter(details.values()))
+    charts = []
     for name in first.get("ready", ()):
         lines = {variant: each["ready"][name] for variant, each in details.items() if name in each.get("ready", ())}
         charts.append(time_chart(f"{name}: ready Pods", lines, "", first["faults"]))
@@ -153,9 +172,10 @@ def _ready_over_time(details: Mapping[str, Row], seed: int) -> list[Section]:
 
 def _over_time(details: Mapping[str, Row], seed: int) -> Section:
     first = next(iter(details.values()))
-    resource, charts = first["resources"][0], []
-    for part, title, column in (("allocated", "Pods in the queue", "pending_pods"), ("stranded", "Nodes in use", "nodes_in_use")):
-        lines = {name: each[part].get(resource, [[0], [0]]) for name, each in details.items()}
-        charts.append(time_chart(f"{part.capitalize()} {resource}", lines, " %", first["faults"]))
+    resource = first["resources"][0]  # the scarcest
+    charts = []
+    for measure, title, column in (("allocated", "Pods in the queue", "pending_pods"), ("stranded", "Nodes in use", "nodes_in_use")):
+        lines = {name: each[measure].get(resource, [[0], [0]]) for name, each in details.items()}
+        charts.append(time_chart(f"{measure.capitalize()} {resource}", lines, " %", first["faults"]))
         charts.append(time_chart(title, {name: each[column] for name, each in details.items()}, "", first["faults"]))
     return Section("Allocation and queue over time", text=f"From here on, the report shows the runs with seed {seed}.", charts=charts)

@@ -1,4 +1,8 @@
-"""``compare``: one workload on several variants of a cluster, with the same seeds."""
+"""``compare``: run one workload on several variants of a cluster, with the same seeds.
+
+A variant is a named set of ``Cluster`` arguments. All inputs are read and validated first. The runs then execute as a ``sweep`` (one
+task per variant and seed, usually in parallel), and ``Comparison`` computes the differences.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -9,7 +13,7 @@ from typing import Any, Unpack
 from kubesim.cluster.config import ClusterConfig, Duration
 from kubesim.results import folder as folders
 from kubesim.studies.compare.comparison import Comparison
-from kubesim.studies.compare.own_metrics import OwnMetric, OwnMetrics, measure, read_metrics
+from kubesim.studies.compare.custom_metrics import CustomMetric, CustomMetrics, measure, read_metrics
 from kubesim.studies.compare.report import details_of
 from kubesim.studies.replay.options import VariantOptions
 from kubesim.studies.sweep.executors import ExecutorSpec
@@ -20,8 +24,8 @@ from kubesim.types import Object
 from kubesim.workload.traces.options import Pairs
 
 VARIANTS_MAX = 32
-OWNERS_MAX = 200  # those with the most jobs are compared
-ADAPTIVE = 0  # percentageOfNodesToScore when a configuration leaves it out
+OWNERS_MAX = 200  # of the users or teams that own a trace's jobs, only those with the most jobs are compared
+ADAPTIVE = 0  # upstream's default for percentageOfNodesToScore: the percentage shrinks as the cluster grows
 
 
 def compare(
@@ -46,7 +50,7 @@ def compare(
     recursive: bool = False,
     create_namespaces: bool = False,
     mode: str = "auto",
-    metrics: Mapping[str, OwnMetric] | None = None,
+    metrics: Mapping[str, CustomMetric] | None = None,
     seeds: Seeds = 5,
     executor: ExecutorSpec = None,
     output: str | Path | None = None,
@@ -61,8 +65,8 @@ def compare(
             ``queue``, ``quotas``, ``borrowing``, ``policy`` and ``overcommit``, as in ``replay``.
         trace: A trace, as in ``replay``.
         manifests: What ``Cluster.apply`` takes.
-        snapshot: A dump, as ``Cluster.from_snapshot`` takes it. A variant's nodes are added to its own.
-        reschedule: Place the dump's Pods again; a variant's nodes then replace the dump's. Implied when a dump is all there is.
+        snapshot: A dump of a cluster's objects, as ``Cluster.from_snapshot`` takes it. A variant's nodes are added to the dump's.
+        reschedule: Schedule the dump's Pods again; a variant's nodes then replace the dump's. Implied if a dump is the only input.
         pods: Generate Deployments with this many Pods.
         trace_format: As in ``replay``.
         columns: As in ``replay``.
@@ -97,28 +101,33 @@ def compare(
     folders.check_format(table_format)
     seeds = seed_list(seeds)
     inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "demand": demand, "until": until}
-    reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
-    reading["warm_start"] = warm_start
-    own_metrics = read_metrics(metrics)
-    inputs |= {"recursive": recursive, "create_namespaces": create_namespaces, "mode": mode, "nodes": _target(variants, options)}
-    workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **reading)
-    configs = _checked(workload, variants, options, seeds[0])
-    function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0], own_metrics)
+    trace_options: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    trace_options["warm_start"] = warm_start
+    custom_metrics = read_metrics(metrics)
+    inputs |= {"recursive": recursive, "create_namespaces": create_namespaces, "mode": mode}
+    inputs["nodes"] = _nodes_for_trace(variants, options)
+    workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **trace_options)
+    configs = _validated_configs(workload, variants, options, seeds[0])
+    baseline_nodes = next(iter(configs.values())).all_nodes
+    function = partial(_run, workload, baseline_nodes, seeds[0], custom_metrics)
     comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
     if output is not None:
-        saved = Comparison.load(output)  # with the seeds of earlier calls too
+        saved = Comparison.load(output)  # includes the seeds that earlier calls ran into this folder
         folders.write_tables(Path(output), saved.tables, table_format)
     return comparison
 
 
-def _target(variants: Mapping[str, Any], shared: Mapping[str, Any]) -> Any:
-    """The nodes to read a trace for: its own if a variant runs on those, and else the first variant's."""
+def _nodes_for_trace(variants: Mapping[str, Any], shared: Mapping[str, Any]) -> Any:
+    """Return the ``nodes`` argument to read the trace with, since requests that are fractions of a machine depend on the node size.
+
+    If any variant gives None or a number, which select the trace's nodes, return that value. Otherwise return the first variant's.
+    """
     given = [{**shared, **options}.get("nodes") for options in variants.values() if isinstance(options, Mapping)]
     return next((nodes for nodes in given if nodes is None or isinstance(nodes, int)), given[0] if given else None)
 
 
-def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[str, Any], seed: int) -> dict[str, ClusterConfig]:
-    """Read each variant's files and build its cluster once, so that every mistake shows now."""
+def _validated_configs(workload: Workload, variants: Mapping[str, Any], shared: Mapping[str, Any], seed: int) -> dict[str, ClusterConfig]:
+    """Return each variant's configuration. Its cluster is built once, so that invalid input fails before any run starts."""
     configs = {}
     for name, options in variants.items():
         try:
@@ -132,9 +141,10 @@ def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[st
 
 
 def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> dict[str, ClusterConfig]:
-    """Give the variants without a scheduler configuration the node sampling of those with one, if that is upstream's default.
+    """If a variant's scheduler configuration scores only a sample of the nodes by default, do the same in unconfigured variants.
 
-    Without a configuration kubesim scores every node. Above 100 nodes, that difference would pass for an effect of the policy.
+    Without a configuration, kubesim scores every node. Above 100 nodes, that difference would be mistaken for an effect of the
+    configuration. ``configured`` names the variants that have one.
     """
     if not any(configs[name].scheduler.percentage == ADAPTIVE for name in configured):
         return configs
@@ -145,10 +155,11 @@ def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> 
 
 
 def _run(
-    workload: Workload, reference_nodes: Sequence[Object], first_seed: int, own_metrics: OwnMetrics, variant: ClusterConfig, seed: int
+    workload: Workload, reference_nodes: Sequence[Object], first_seed: int, custom_metrics: CustomMetrics, variant: ClusterConfig, seed: int
 ) -> dict[str, Any]:
+    """Run one variant with one seed, and return its row of the table of runs. Data for charts is kept only for the first seed."""
     results = workload.start(variant, seed, reference_nodes).finish()
     modes = {"mode": results.mode, "mode_reason": results.mode_reason}
     extras = {"warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}
     owners = {"owners": results.owners[:OWNERS_MAX]} if len(results.owners) else {}
-    return {**results.metrics, **measure(own_metrics, results), **modes, **extras, **owners}
+    return {**results.metrics, **measure(custom_metrics, results), **modes, **extras, **owners}

@@ -1,4 +1,4 @@
-"""Replay a trace, directly on the scheduler or in a cluster."""
+"""Replay a trace of jobs, either on the scheduler alone (direct mode) or in a whole simulated cluster (cluster mode)."""
 
 from functools import partial
 

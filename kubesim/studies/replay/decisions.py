@@ -1,4 +1,7 @@
-"""The scheduling decisions of a replay, offered one by one to a caller.
+"""Pause a trace replay at each scheduling decision, so that user code can make it. ``replay(policy=...)`` and ``SteppedReplay`` use this.
+
+A ``Decision`` is the choice of a node for one Pod, and a ``JobDecision`` is the choice of the job that a batch queue starts next.
+A node is identified by its *row*: its index in the scheduler's node table, and in the arrays here.
 
 Dimension key: N rows of the node table, R resources, P Pods of the trace, Q waiting jobs.
 """
@@ -22,11 +25,11 @@ WAIT: Final = "wait"
 
 
 class Decision:
-    """A Pod that at least one node can take. The arrays are read-only views, valid until the decision is made.
+    """The choice of a node for a Pod that fits on at least one. The arrays are read-only views, valid until the decision is made.
 
     Attributes:
-        index (int): The Pod's place in the trace.
-        feasible (ndarray): Whether each row passes the scheduler's filters; bool (N,).
+        index (int): The Pod's index in the trace.
+        feasible (ndarray): Whether each node passes the scheduler's filters; bool (N,). A node's index in this array is its row.
     """
 
     def __init__(self, player: Player, index: int, feasible: Any) -> None:
@@ -38,7 +41,7 @@ class Decision:
 
     @property
     def time(self) -> float:
-        """Seconds on the trace's clock."""
+        """The current time, in seconds since the start of the trace."""
         return self._player.now_ns / SECOND
 
     @cached_property
@@ -48,7 +51,7 @@ class Decision:
 
     @property
     def node_names(self) -> list[str | None]:
-        """The name of each row; None where a node was removed."""
+        """The node name of each row; None where a node was removed."""
         return list(self._table.names[: self._table.row_count])
 
     def request(self, resource: str) -> int:
@@ -57,7 +60,7 @@ class Decision:
         return int(trace.requests_PR[self.index, trace.resources.index(resource)]) if resource in trace.resources else 0
 
     def allocatable(self, resource: str) -> Any:
-        """Return what each node has of a resource; int64 (N,)."""
+        """Return each node's allocatable amount of a resource; int64 (N,)."""
         column = self._column(resource)
         return _read_only(self._table.allocatable_NR[: self._table.row_count, column])
 
@@ -109,12 +112,12 @@ Policy = Callable[[Decision], int | None]
 
 
 class JobDecision:
-    """A decision of a batch queue at which at least one waiting job can start.
+    """The choice of the job that a batch queue starts next. At least one waiting job can start.
 
     Attributes:
         jobs (QueuedJobs): The waiting jobs, in the queue's order.
-        feasible (ndarray): Whether each of them fits the free room and its quota; bool (Q,).
-        can_wait (bool): Whether a job is still to arrive or to end. Otherwise waiting would never end.
+        feasible (ndarray): Whether each job fits the free resources and its quota; bool (Q,).
+        can_wait (bool): Whether a job will still arrive or end. If not, waiting would last forever.
     """
 
     def __init__(self, player: Player, columns: JobColumns, dispatcher: Dispatcher) -> None:
@@ -129,46 +132,49 @@ class JobDecision:
 
     @property
     def time(self) -> float:
-        """Seconds on the trace's clock."""
+        """The current time, in seconds since the start of the trace."""
         return self._player.now_ns / SECOND
 
 
-class Decisions:
-    """Runs a player from one decision to the next. A Pod that fits nowhere is left to the scheduler, which may preempt for it.
+class DecisionLoop:
+    """Runs a replay from one decision to the next. A Pod that fits nowhere is left to the scheduler, which may preempt for it.
 
     Args:
         player: The replay.
-        until_ns: When it ends.
-        asks_nodes: Whether to offer a ``Decision`` for each Pod.
-        queue: A batch queue, to offer its decisions as ``JobDecision``s.
+        until_ns: The time since the start of the trace at which the replay ends.
+        offers_nodes: Whether to pause with a ``Decision`` for each Pod.
+        queue: A batch queue's jobs and dispatcher. If given, pause with a ``JobDecision`` whenever a job can start.
     """
 
     def __init__(
-        self, player: Player, until_ns: int | None = None, asks_nodes: bool = True, queue: tuple[JobColumns, Dispatcher] | None = None
+        self, player: Player, until_ns: int | None = None, offers_nodes: bool = True, queue: tuple[JobColumns, Dispatcher] | None = None
     ) -> None:
         self._player, self._until_ns = player, until_ns
         self._offers = player.offers
-        self._asks_nodes, self._queue = asks_nodes, queue
+        self._offers_nodes = offers_nodes
+        self._job_columns, self._dispatcher = queue or (None, None)
         self.current: Decision | JobDecision | None = None
-        if asks_nodes:
-            self._offers.start_asking()
-        if queue is not None:
-            queue[1].pauses = True
+        if offers_nodes:
+            self._offers.start_offering()
+        if self._dispatcher is not None:
+            self._dispatcher.pauses = True
 
     def advance(self) -> Decision | JobDecision | None:
-        """Run to the next decision; None at the end."""
-        player, self.current = self._player, None
+        """Run to the next decision and return it. Return None at the end of the replay."""
+        player = self._player
+        self.current = None
         while self.current is None:
-            if self._asks_nodes and (offer := self._offers.next_offer()) is not None:
+            if self._offers_nodes and (offer := self._offers.next_offer()) is not None:
                 self.current = Decision(player, *offer)
-            elif self._queue is not None and self._queue[1].is_paused:
-                self.current = JobDecision(player, *self._queue)
+            elif self._dispatcher is not None and self._dispatcher.is_paused:
+                assert self._job_columns is not None
+                self.current = JobDecision(player, self._job_columns, self._dispatcher)
             elif not player.run_to_stop(self._until_ns):
                 break
         return self.current
 
     def decide(self, choice: Any) -> None:
-        """Answer the open decision, or with None leave it to the scheduler or the queue. Raises ValueError for a bad answer."""
+        """Apply ``choice`` to the current decision; None leaves it to the scheduler or the queue. Raises ValueError if it is invalid."""
         current = self.current
         if current is None:
             raise RuntimeError("the replay has ended, or has not begun; call reset()")
@@ -180,8 +186,8 @@ class Decisions:
             raise ValueError(f"{choice!r} is no feasible row for {current}; expected an index at which feasible is true, or None")
 
     def _decide_job(self, current: JobDecision, choice: Any) -> None:
-        assert self._queue is not None
-        dispatcher = self._queue[1]
+        dispatcher = self._dispatcher
+        assert dispatcher is not None
         if isinstance(choice, str) and choice == WAIT:
             if not current.can_wait:
                 raise ValueError(f"no job is still to arrive or to end after {current}; expected an index or None, since can_wait is false")
@@ -191,8 +197,8 @@ class Decisions:
         else:
             raise ValueError(f'{choice!r} is no feasible job for {current}; expected an index at which feasible is true, "wait" or None')
 
-    def follow(self, policy: Policy, progress: Callable[[], object] | None = None) -> None:
-        """Let a policy choose all nodes. Raises ValueError, naming it, for a bad answer."""
+    def run_policy(self, policy: Policy, progress: Callable[[], object] | None = None) -> None:
+        """Call ``policy`` to choose the node of every Pod. Raises PluginError if it returns an invalid choice."""
         while isinstance(decision := self.advance(), Decision):
             row = policy(decision)
             try:

@@ -1,4 +1,7 @@
-"""What a replay adds to a cluster's configuration: a batch queue, quotas, and a policy that chooses nodes."""
+"""The options that a trace replay adds to a cluster's configuration.
+
+They are a batch queue and quotas, which both delay jobs before they reach the scheduler, and a policy function that chooses nodes.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
@@ -7,7 +10,7 @@ from typing import Any, NamedTuple, Self
 from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim.callables import check_plain
 from kubesim.cluster.config import ClusterConfig
-from kubesim.studies.replay.batch.assembly import Surroundings, attach_gate, attach_queue
+from kubesim.studies.replay.batch.assembly import NodeInterference, attach_gate, attach_queue
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.options import KUBERNETES, BatchQueue, read_queue
 from kubesim.studies.replay.batch.quotas import Quotas, compile_quotas, read_quotas
@@ -18,10 +21,10 @@ OPTIONS = ("queue", "quotas", "borrowing", "policy", "overcommit")
 
 
 class Queues(NamedTuple):
-    """What stands in front of a player's scheduler."""
+    """The batch queue or the quota check that ``attach_queues`` has put in front of a replay's scheduler."""
 
-    columns: JobColumns
-    dispatcher: Dispatcher | None  # None with quotas alone
+    columns: JobColumns  # the attributes of the trace's jobs
+    dispatcher: Dispatcher | None  # runs the batch queue; None if there are only quotas
     warnings: list[str]
 
 
@@ -36,11 +39,13 @@ class ReplayConfig(ClusterConfig):
 
     @classmethod
     def of(cls, config: ClusterConfig, options: Mapping[str, Any]) -> Self:
-        """Return a configuration with the ``OPTIONS`` among these. Raises ValueError.
+        """Return ``config`` extended with the replay options in ``options``. Raises ValueError if one is invalid.
 
-        With a batch queue the watch latency is 0 unless it is given: it would add up from each job to the next.
+        With a batch queue, the watch latency defaults to 0, because it would otherwise accumulate from each job to the next.
         """
-        quotas, borrowing, policy = options.get("quotas"), options.get("borrowing", False), options.get("policy")
+        quotas = options.get("quotas")
+        borrowing = options.get("borrowing", False)
+        policy = options.get("policy")
         if not isinstance(borrowing, bool):
             raise ValueError(f"borrowing is {borrowing!r}; expected True or False")
         if borrowing and quotas is None:
@@ -55,14 +60,14 @@ class ReplayConfig(ClusterConfig):
             values["watch_latency_ns"] = 0
         return cls(**values, queue=queue, quotas=None if quotas is None else read_quotas(quotas), borrowing=borrowing, policy=policy)
 
-    def attach_queues(self, player: Player, others: Surroundings) -> Queues | None:
-        """Put the quotas and the queue in front of a player's scheduler. Raises ValueError."""
+    def attach_queues(self, player: Player, interference: NodeInterference) -> Queues | None:
+        """Put the quotas and the batch queue in front of the scheduler of the replay ``player``. Return None if there is nothing to do."""
         if (self.queue is None and self.quotas is None) or not player.trace.job_count:
             return None
         columns = JobColumns(player.trace, player.pods)
         quota, warnings = (None, []) if self.quotas is None else compile_quotas(self.quotas, self.borrowing, columns)
         if self.queue is not None:
-            return Queues(columns, attach_queue(player, columns, self.queue, quota, self, others), warnings)
+            return Queues(columns, attach_queue(player, columns, self.queue, quota, self, interference), warnings)
         assert quota is not None
         attach_gate(player, columns, quota)
         return Queues(columns, None, warnings)

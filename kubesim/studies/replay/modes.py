@@ -1,4 +1,8 @@
-"""Whether a replay runs directly on the scheduler or needs a cluster."""
+"""Choose the mode of a trace replay.
+
+Direct mode runs only the scheduler and a clock, and is fast. Cluster mode simulates the apiserver, the controllers and the kubelets
+too. Mode "auto" selects direct mode unless the input uses something that only a cluster models.
+"""
 
 from collections.abc import Iterator
 
@@ -12,7 +16,7 @@ from kubesim.workload.nodes import not_ready_warnings
 from kubesim.workload.traces.trace import IMAGE, NEVER, OWNER_ANNOTATION, RUN_FOR, Trace
 
 AUTO, DIRECT, CLUSTER = MODES = ("auto", "direct", "cluster")
-# What only the scheduler reads of a Pod that is given as an object.
+# The fields that direct mode supports in a Pod that is given as an object.
 SPEC_FIELDS = frozenset((
     "affinity", "containers", "nodeSelector", "preemptionPolicy", "priority", "priorityClassName", "restartPolicy", "schedulerName",
     "terminationGracePeriodSeconds", "tolerations", "topologySpreadConstraints",
@@ -22,7 +26,10 @@ METADATA_FIELDS = frozenset(("name", "namespace", "labels", "annotations"))
 
 
 def choose_mode(mode: str, need: str) -> tuple[str, str]:
-    """Return the mode that runs and why, given what needs a cluster ("" for nothing). Raises ValueError if ``mode`` cannot be honoured."""
+    """Return the mode to run in, and the reason for it. Raises ValueError if ``mode`` is unknown or cannot be honoured.
+
+    ``need`` names a feature of the input that requires a cluster, or is empty if none does.
+    """
     if mode not in MODES:
         raise ValueError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
     if mode == DIRECT and need:
@@ -32,8 +39,8 @@ def choose_mode(mode: str, need: str) -> tuple[str, str]:
     return (CLUSTER, f"a cluster is needed for {need}") if need else (DIRECT, "nothing needs a cluster")
 
 
-def cluster_needs(config: ClusterConfig, trace: Trace) -> Iterator[str]:
-    """Yield the parts of a configuration and a trace that direct mode does not model."""
+def cluster_requirements(config: ClusterConfig, trace: Trace) -> Iterator[str]:
+    """Yield a description of each feature of the configuration and the trace that direct mode does not model."""
     needs = {
         "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
         "control_planes and etcd_members": config.is_spread,
@@ -52,7 +59,7 @@ def cluster_needs(config: ClusterConfig, trace: Trace) -> Iterator[str]:
         if "permit" in plugin.extends and trace.gang_J.any():
             yield f"gangs with the Permit plugin {plugin.name}"
     for pod, duration_ns in zip(trace.objects or (), trace.duration_ns_J):
-        if field := next(_unmodelled(pod, duration_ns == NEVER), ""):
+        if field := next(_unsupported_fields(pod, duration_ns == NEVER), ""):
             yield f"{field} of the Pod {pod['metadata'].get('name')}"
 
 
@@ -60,8 +67,8 @@ def _sends_requests(plugin: type[Plugin]) -> bool:
     return not plugin.extends.isdisjoint(("preBind", "postFilter")) or ("bind" in plugin.extends and plugin.bind is not GpuDevices.bind)
 
 
-def _unmodelled(pod: Object, is_endless: bool) -> Iterator[str]:
-    """The fields of a Pod that other components than the scheduler act on."""
+def _unsupported_fields(pod: Object, is_endless: bool) -> Iterator[str]:
+    """Yield the fields of a Pod that a component other than the scheduler acts on. ``is_endless`` means that it has no duration."""
     metadata, spec = pod["metadata"], pod["spec"]
     yield from (f"metadata.{field}" for field in metadata if field not in METADATA_FIELDS)
     yield from (f"spec.{field}" for field in spec if field not in SPEC_FIELDS)
@@ -72,11 +79,11 @@ def _unmodelled(pod: Object, is_endless: bool) -> Iterator[str]:
         resources = container.get("resources") or {}
         if not (resources.get("limits") or {}).keys() <= (resources.get("requests") or {}).keys():
             yield "a limit without a request"
-    applies = {
+    is_unsupported = {
         "the containers": [container.get("image") for container in spec.get("containers") or ()] != [IMAGE],
         "spec.restartPolicy": (spec.get("restartPolicy", "Always") == "Always") != is_endless,
         "spec.terminationGracePeriodSeconds": spec.get("terminationGracePeriodSeconds") != 0,
         "spec.schedulerName": spec.get("schedulerName", DEFAULT_SCHEDULER_NAME) != DEFAULT_SCHEDULER_NAME,
         "tolerationSeconds": any("tolerationSeconds" in each for each in spec.get("tolerations") or ()),
     }
-    yield from (field for field, is_set in applies.items() if is_set)
+    yield from (field for field, applies in is_unsupported.items() if applies)

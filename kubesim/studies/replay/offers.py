@@ -1,58 +1,69 @@
-"""``Offers``: the Pods that the scheduler holds back, so that a caller can choose their nodes or a batch queue can limit them."""
+"""Pause the scheduler of a trace replay before it places a Pod, so that something else can influence the choice of node.
+
+This serves two purposes. The paused Pod can be *offered* to user code, which chooses its node. Or a batch queue can limit which nodes
+a job uses. Pods are identified by their index in the trace, and nodes by their row in the scheduler's node table (N rows). A *unit* is
+a gang or a single Pod, identified by its first Pod.
+"""
 
 from collections.abc import Callable
 
 from kubesim.scheduler import PodInfo
 from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.scheduler.state import Bools, Ints
-from kubesim.studies.replay.placing import Placing
+from kubesim.studies.replay.placing import TrialPlacement
 
 
-class Offers:
-    """A gang is offered Pod by Pod once all of it fits. Its Pods are on trial until the last has a node, and are then bound together.
+class PodOffers:
+    """Handles the Pod at which the scheduler has paused (``scheduler.held``).
+
+    The Pods of a gang are offered one by one, and only if the whole gang fits. They are placed tentatively until the last one has a node,
+    and are then bound together.
 
     Args:
-        scheduler: The scheduler.
-        pod_of: Returns a Pod's index in the trace, or None if it is not the trace's.
-        unit_pods: Returns the Pods that start together with one.
+        scheduler: The scheduler to pause.
+        pod_of: Returns a Pod's index in the trace, or None if it is not part of the trace.
+        unit_pods: Returns the Pods that start together with a given Pod.
 
     Attributes:
-        dead_ends: How often the nodes that were chosen for the first Pods of a gang left no room for the others.
+        dead_end_count: How often the rest of a gang did not fit after nodes had been chosen for its first Pods.
     """
 
     def __init__(self, scheduler: SchedulingLoop, pod_of: Callable[[PodInfo], int | None], unit_pods: Callable[[int], range]) -> None:
         self._scheduler, self._engine = scheduler, scheduler.engine
         self._pod_of, self._unit_pods = pod_of, unit_pods
-        self._is_asking = False
-        self._limits: dict[int, Ints] = {}  # by the first Pod of a unit
-        self._placing: Placing | None = None
-        self._is_overruled = False  # the present placing differs from the scheduler's
-        self.dead_ends = 0
-        scheduler.on_hold = self._held
+        self._is_offering = False
+        self._limits: dict[int, Ints] = {}  # unit -> how many of its Pods each node may take
+        self._placement: TrialPlacement | None = None
+        self._overrides_scheduler = False  # whether a caller's choice or a limit has affected ``_placement``
+        self.dead_end_count = 0
+        scheduler.on_hold = self._on_pause
 
-    def start_asking(self) -> None:
-        """Stop the kernel at each Pod from now on."""
-        self._is_asking = self._scheduler.pauses = True
+    def start_offering(self) -> None:
+        """From now on, stop the event loop at each Pod, so that ``next_offer`` can return it."""
+        self._is_offering = self._scheduler.pauses = True
 
-    def stop_asking(self) -> None:
-        """Leave the present Pod, and all further ones, to the scheduler."""
-        self._is_asking = False
+    def stop_offering(self) -> None:
+        """Let the scheduler choose the node of the current Pod and of all later ones."""
+        self._is_offering = False
         self._scheduler.pauses = bool(self._limits)
-        self._leave_all()
+        self._delegate_to_scheduler()
 
     def confine(self, unit: int, limit_N: Ints) -> None:
-        """Limit how many Pods of a unit each row may take."""
+        """Limit how many Pods of a unit each node may take, the next time that the scheduler tries the unit."""
         self._limits[unit] = limit_N
         self._scheduler.pauses = True
 
     def next_offer(self) -> tuple[int, Bools] | None:
-        """Return a held Pod that some node can take, and which rows can; None if no Pod is held. Others are left to the scheduler."""
+        """Return the paused Pod and which nodes are feasible for it, or None if the scheduler is not paused.
+
+        Pods that fit nowhere, and Pods that are not part of the trace, are left to the scheduler.
+        """
         while (held := self._scheduler.held) is not None:
             pod = self._pod_of(held.info)
-            if pod is not None and self._placing is None and (held.info.facts.group or self._limits):
-                self._placing = self._open(pod)
-            if self._placing is not None:
-                pod, feasible_N = self._pod_of(self._placing.info), self._placing.feasible()
+            if pod is not None and self._placement is None and (held.info.facts.group or self._limits):
+                self._placement = self._begin_placement(pod)
+            if self._placement is not None:
+                pod, feasible_N = self._pod_of(self._placement.info), self._placement.feasible()
             elif pod is not None and not held.info.facts.group:
                 feasible_N = self._engine.feasible_N(held.info)
             else:
@@ -63,44 +74,47 @@ class Offers:
         return None
 
     def choose(self, row: int | None) -> None:
-        """Give the offered Pod a feasible row, or with None the scheduler's choice."""
-        placing, names = self._placing, self._engine.table.names
-        if placing is None:
+        """Place the offered Pod on the feasible node at ``row``. If ``row`` is None, the scheduler chooses."""
+        placement, names = self._placement, self._engine.table.names
+        if placement is None:
             self._resume(None if row is None else [str(names[row])])
             return
-        self._is_overruled |= row is not None
-        if placing.choose(row) and not placing.is_complete:
+        self._overrides_scheduler |= row is not None
+        if placement.choose(row) and not placement.is_complete:
             return
-        placing.close()
-        self._placing = None
-        self.dead_ends += not placing.is_complete
-        self._resume([str(names[each]) for each in placing.rows] if placing.is_complete and self._is_overruled else None)
+        placement.close()
+        self._placement = None
+        if not placement.is_complete:
+            self.dead_end_count += 1
+        uses_placement = placement.is_complete and self._overrides_scheduler
+        self._resume([str(names[each]) for each in placement.rows] if uses_placement else None)
 
-    def _open(self, pod: int) -> Placing | None:
-        """A placing for the unit of a Pod; None if it needs none, or does not fit."""
-        pods, infos = self._unit_pods(pod), self._scheduler.held_pods()
+    def _begin_placement(self, pod: int) -> TrialPlacement | None:
+        """Start a tentative placement of the Pod's unit. Return None if the unit needs none, or is a gang that does not fit."""
+        pods = self._unit_pods(pod)
+        infos = self._scheduler.held_pods()
         limit_N = self._limits.pop(pods[0], None)
-        self._is_overruled = limit_N is not None
-        if len(infos) != len(pods) or (limit_N is None and (len(pods) == 1 or not self._is_asking)):
+        self._overrides_scheduler = limit_N is not None
+        if len(infos) != len(pods) or (limit_N is None and (len(pods) == 1 or not self._is_offering)):
             return None
-        if self._is_asking and len(pods) > 1:
-            with Placing(self._engine, infos, limit_N) as placing:
-                if not placing.complete():
+        if self._is_offering and len(pods) > 1:
+            with TrialPlacement(self._engine, infos, limit_N) as placement:
+                if not placement.complete():
                     return None
-        return Placing(self._engine, infos, limit_N)
+        return TrialPlacement(self._engine, infos, limit_N)
 
     def _resume(self, node_names: list[str] | None) -> None:
-        self._scheduler.pauses = self._is_asking or bool(self._limits)
+        self._scheduler.pauses = self._is_offering or bool(self._limits)
         self._scheduler.resume(node_names)
 
-    def _held(self) -> None:
-        if self._is_asking:
+    def _on_pause(self) -> None:
+        if self._is_offering:
             self._scheduler.kernel.stop()
         else:
-            self._scheduler.kernel.soon(self._leave_all)
+            self._scheduler.kernel.soon(self._delegate_to_scheduler)
 
-    def _leave_all(self) -> None:
+    def _delegate_to_scheduler(self) -> None:
         while (held := self._scheduler.held) is not None:
-            if self._placing is None and (pod := self._pod_of(held.info)) is not None:
-                self._placing = self._open(pod)
+            if self._placement is None and (pod := self._pod_of(held.info)) is not None:
+                self._placement = self._begin_placement(pod)
             self.choose(None)

@@ -1,4 +1,7 @@
-"""Types for the ``**options`` of ``replay``, ``compare`` and ``SteppedReplay``. ``replay`` documents each option."""
+"""Types for the ``**options`` of the functions that replay a trace of jobs: ``replay``, ``compare`` and ``SteppedReplay``.
+
+The docstring of ``replay`` describes each option.
+"""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -32,7 +35,7 @@ class WorkloadOptions(TypedDict, total=False):
 
 
 class QueueSettings(ClusterSettings, total=False):
-    """The options of a cluster, and of what a replay puts in front of its scheduler."""
+    """The options of a cluster, plus those for the batch queue, the quotas and overcommitted nodes."""
 
     queue: QueueSource
     quotas: QuotaSource | None

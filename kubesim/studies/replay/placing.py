@@ -1,6 +1,7 @@
-"""``Placing``: choose a node for each of some Pods in turn, on trial.
+"""Place several Pods, such as a gang, one after another in a scheduler transaction that is always rolled back.
 
-Dimension key: N rows of the node table.
+Trace replays use this to test whether a gang fits, and to let user code choose a node for each of its Pods. A node is identified by its
+row in the scheduler's node table (N rows).
 """
 
 from collections.abc import Sequence
@@ -12,22 +13,22 @@ from kubesim.scheduler import PodInfo, SchedulingEngine
 from kubesim.scheduler.state import Bools, Ints
 
 
-class Placing:
-    """Each Pod sees those before it on their nodes. ``close``, or the end of a ``with`` block, takes them off again.
+class TrialPlacement:
+    """A tentative placement in progress. Each Pod sees the earlier ones on their nodes. ``close``, or leaving a ``with`` block, undoes it.
 
     Args:
         engine: The scheduler's engine.
-        infos: The Pods.
-        limit_N: How many of them each node may take; None for no limit.
+        infos: The parsed Pods, in the order in which they are placed.
+        limit_N: How many of the Pods each node may take; None for no limit.
 
     Attributes:
-        rows: The row of each Pod that has one so far.
+        rows: The node row of each Pod that has been placed so far.
     """
 
     def __init__(self, engine: SchedulingEngine, infos: Sequence[PodInfo], limit_N: Ints | None) -> None:
         self._engine, self.infos = engine, infos
         count = engine.table.row_count
-        self._left_N = None if limit_N is None else np.append(limit_N, np.zeros(count, np.int64))[:count]
+        self._remaining_N = None if limit_N is None else np.append(limit_N, np.zeros(count, np.int64))[:count]
         self.rows: list[int] = []
         self.trial = engine.trial().__enter__()
 
@@ -43,37 +44,38 @@ class Placing:
 
     @property
     def is_complete(self) -> bool:
-        """Whether each Pod has a row."""
+        """Whether every Pod has been placed."""
         return len(self.rows) == len(self.infos)
 
     @property
     def info(self) -> PodInfo:
-        """The next Pod."""
+        """The next Pod to place."""
         return self.infos[len(self.rows)]
 
     def feasible(self) -> Bools:
-        """Return which rows can take the next Pod."""
+        """Return which nodes can take the next Pod."""
         feasible_N = self._engine.feasible_N(self.info)
-        return feasible_N if self._left_N is None else feasible_N & (self._left_N > 0)
+        return feasible_N if self._remaining_N is None else feasible_N & (self._remaining_N > 0)
 
     def choose(self, row: int | None) -> bool:
-        """Put the next Pod on a feasible row, or with None on the scheduler's choice. Returns whether that worked."""
+        """Place the next Pod on the feasible node at ``row``, or on the scheduler's choice if it is None. Return whether that worked."""
         row = self._best_row() if row is None else row
         if row < 0 or self.trial.reserve(self.info, str(self._engine.table.names[row])) is not None:
             return False
         self.rows.append(row)
-        if self._left_N is not None:
-            self._left_N[row] -= 1
+        if self._remaining_N is not None:
+            self._remaining_N[row] -= 1
         return True
 
     def complete(self) -> bool:
-        """Leave the other Pods to the scheduler's choice. Returns whether all have a row."""
+        """Let the scheduler choose nodes for the remaining Pods. Return whether every Pod has been placed."""
         while not self.is_complete and self.choose(None):
             pass
         return self.is_complete
 
     def _best_row(self) -> int:
-        rows = None if self._left_N is None else np.flatnonzero(self.feasible())
+        """Return the scheduler's choice if the limits allow it, or else the allowed node with the highest score; -1 if none fits."""
+        rows = None if self._remaining_N is None else np.flatnonzero(self.feasible())
         if rows is not None and len(rows) <= 1:
             return int(rows[0]) if len(rows) else -1
         node_name = self._engine.decide(self.info, brief=True).node_name

@@ -1,4 +1,8 @@
-"""``Player``: what a replay offers in both modes, to batch queues, autoscalers and callers that step through it."""
+"""``Player``: the base class that runs one replay of a trace, by submitting each job's Pods when the job arrives.
+
+``DirectPlayer`` implements it on the scheduler alone, and ``ClusterPlayer`` on a whole simulated cluster. Batch queues, node autoscalers
+and stepped replays use only this interface, so they work with both.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
@@ -13,7 +17,7 @@ from kubesim.results.attempts import State
 from kubesim.scheduler import PodInfo, SchedulingEngine
 from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.scheduler.state import Ints
-from kubesim.studies.replay.offers import Offers
+from kubesim.studies.replay.offers import PodOffers
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.types import Object
 from kubesim.workload.traces.reading import SPAN_NS_MAX, Trace
@@ -22,18 +26,21 @@ TIMEOUT_NS = 10 * SPAN_NS_MAX
 
 
 class Player(Feed):
-    """Creates the Pods of each job when it arrives. A Pod that is preempted or evicted is created again; in a gang, all of them are.
+    """Creates the Pods of each job when it arrives. A Pod that is preempted or evicted is created again; in a gang, all Pods are.
 
-    Pods and jobs are their indices in ``trace``. Callbacks are called when an apiserver would store the change.
+    Pods and jobs are identified by their indices in ``trace``, and nodes by their row in the scheduler's node table. An *attempt* is one
+    creation of a Pod. A *unit* is a gang or a single Pod. The callbacks run at the moment when an apiserver would store the change.
 
     Attributes:
-        kernel (Kernel): The event loop. The trace's time 0 is at its ``origin_ns``.
-        gate (Callable | None): Gets each arriving job in place of its creation, and calls ``submit`` or ``release`` then or later.
-        requeue (Callable | None): Gets each interrupted Pod, or the first Pod of a gang, in place of its creation, and calls ``release``.
-        on_bind (list): Called with a Pod and its node. Like the next, it runs inside a scheduling cycle: act from a timer.
-        on_unschedulable (list): Called with a Pod and its nominated node or "", when its failure or its nomination changes.
+        kernel (Kernel): The event loop. The trace's time 0 is ``origin_ns`` on its clock.
+        gate (Callable | None): If set, called with each arriving job instead of creating it. It calls ``submit`` or ``release`` later or
+            now.
+        requeue (Callable | None): If set, called with each interrupted unit's first Pod instead of recreating it. It must call ``release``.
+        on_bind (list): Called with a Pod and its node. These callbacks run inside a scheduling cycle, so they must defer any action.
+        on_unschedulable (list): Called with a Pod and its nominated node or "", when its failure or its nomination changes. These too run
+            inside a scheduling cycle.
         on_end (list): Called with a Pod and the ``State`` in which an attempt ended.
-        on_job_end (list): Called with a job whose last Pod has ended for good.
+        on_job_end (list): Called with a job whose last Pod has ended and will not be created again.
     """
 
     trace: Trace
@@ -41,28 +48,29 @@ class Player(Feed):
 
     @property
     def scheduler(self) -> SchedulingLoop:
-        """The scheduler."""
+        """The scheduler that places the trace's Pods."""
         raise NotImplementedError
 
     @property
     def engine(self) -> SchedulingEngine:
-        """The scheduler's engine; its ``table`` has the node columns."""
+        """The scheduler's engine, whose ``table`` is the node table."""
         return self.scheduler.engine
 
     @cached_property
     def on_nodes_change(self) -> list[Callable[[], object]]:
-        """Called when a node comes, goes or changes, or a Pod that is not the trace's does."""
+        """Callbacks for any addition, removal or change of a node, or of a Pod that is not part of the trace."""
         return []
 
     @cached_property
-    def offers(self) -> Offers:
-        """The Pods that the scheduler holds for a caller or a batch queue."""
-        return Offers(self.scheduler, self._pod_of, self.unit_pods)
+    def offers(self) -> PodOffers:
+        """Pauses the scheduler at each Pod, so that user code can choose its node or a batch queue can limit its nodes."""
+        return PodOffers(self.scheduler, self._pod_of, self.unit_pods)
 
     @cached_property
     def row_P(self) -> Ints:
         """The row in the node table of each Pod, or -1. It is kept up to date from its first use on."""
-        table, row_P = self.engine.table, np.full(self.trace.pod_count, -1, np.int64)
+        table = self.engine.table
+        row_P = np.full(self.trace.pod_count, -1, np.int64)
         for row in range(table.row_count):
             bound = set(self.pods_of_node(str(table.names[row]))) if table.names[row] and table.pods[row] else set()
             row_P[list(bound)] = row
@@ -72,16 +80,16 @@ class Player(Feed):
 
     @property
     def now_ns(self) -> int:
-        """The time on the trace's clock."""
+        """The time since the start of the trace."""
         return self.kernel.now_ns - self.origin_ns
 
     def at(self, time_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Call a function at a time on the trace's clock. Returns a handle for ``kernel.cancel``."""
+        """Call a function at ``time_ns`` after the start of the trace. Return a handle for ``kernel.cancel``."""
         return self.kernel.at(self.origin_ns + time_ns, function, *arguments)
 
     def pod(self, pod: int) -> Object:
         """Return a Pod as a read-only object without a node; its uid is ``namespace/name``."""
-        obj = self.pods.submitted(pod)
+        obj = self.pods.submitted_object(pod)
         metadata = obj["metadata"]
         return {**obj, "metadata": {**metadata, "uid": f"{metadata['namespace']}/{metadata['name']}"}}
 
@@ -94,24 +102,27 @@ class Player(Feed):
         self.interrupt(pod, State.EVICTED)
 
     def unit_pods(self, pod: int) -> range:
-        """Return the Pods that start together with a Pod: its gang, or it alone."""
+        """Return the Pods that start together with ``pod``: its whole gang, or only ``pod`` itself."""
         trace = self.trace
         job = trace.job_P.item(pod)
-        return range(first := trace.first_pod_J[job], first + trace.size_J[job]) if trace.gang_J[job] else range(pod, pod + 1)
+        if not trace.gang_J[job]:
+            return range(pod, pod + 1)
+        first = trace.first_pod_J[job]
+        return range(first, first + trace.size_J[job])
 
     def confine(self, pod: int, limit_N: Ints) -> None:
-        """Limit how many Pods of a Pod's unit each row of the node table may take, when the scheduler next tries it."""
+        """Limit how many Pods of the unit of ``pod`` each node may take, the next time that the scheduler tries the unit."""
         self.offers.confine(pod, limit_N)
 
     def suspend(self, pod: int, done_ns: int) -> None:
-        """End a Pod now, with its gang. The next attempt is shorter than the job by ``done_ns``."""
+        """End a Pod and the rest of its gang now. Their next attempt skips the ``done_ns`` of work that they have completed."""
         pods = self.unit_pods(pod)
         self.pods.resume_after(pods, done_ns)
         for each in pods:
             self.interrupt(each, State.SUSPENDED)
 
     def infos_on(self, row: int) -> Iterator[tuple[int, PodInfo]]:
-        """Yield the trace's Pods that the scheduler counts on a row of the node table, with their records; the latest first."""
+        """Yield each Pod of the trace that is bound to or assumed on the node at ``row``, with its scheduler record; newest first."""
         for info in reversed(self.engine.table.pods[row].values()):
             if (pod := self._pod_of(info)) is not None:
                 yield pod, info
@@ -127,30 +138,31 @@ class Player(Feed):
         self._remove_node(name)
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
-        """Run until a time on the trace's clock, or else until every job has ended or nothing more happens."""
+        """Run until ``until_ns`` after the start of the trace. If it is None, run until every job has ended or the simulation is idle."""
         raise NotImplementedError
 
     def results(self, warnings: Iterable[object] = ()) -> Results:
-        """Return the run so far."""
+        """Return the results of the run so far."""
         raise NotImplementedError
 
     def warnings(self, until_ns: int | None) -> Iterator[str]:
-        """Yield what a reader of the results must know about the way in which the run went."""
+        """Yield warnings if the run hit its time limit, or if the scheduler had to override the nodes chosen for a gang."""
         is_late = max(self.kernel.next_time() - self.origin_ns, self.now_ns) >= TIMEOUT_NS
         if until_ns is None and is_late and not self.done and not self.kernel.quiet:
             yield f"the run stopped at its limit of 100 years, and {counted(self.trace.job_count - self.ended_count, 'job')} had not ended"
-        if self.offers.dead_ends:
-            times = counted(self.offers.dead_ends, "time")
+        if self.offers.dead_end_count:
+            times = counted(self.offers.dead_end_count, "time")
             yield f"the nodes chosen for the first Pods of a gang left no room for the others, so the scheduler placed it ({times})"
 
     def pods_of_node(self, node_name: str) -> list[int]:
-        """Return the Pods on a node, or for "" those without one."""
+        """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""
         raise NotImplementedError
 
     def _remove_node(self, name: str) -> None:
         raise NotImplementedError
 
     def _pod_of(self, info: PodInfo) -> int | None:
+        """Return the index in the trace of a Pod that the scheduler has a record of, or None if it is not part of the trace."""
         raise NotImplementedError
 
     def _nodes_changed(self) -> None:
@@ -160,18 +172,22 @@ class Player(Feed):
     # ---- stepping ------------------------------------------------------------------------------------------------------------
 
     def run_to_stop(self, until_ns: int | None) -> bool:
-        """Run until something stops the kernel, and return True; or return False at the end of the replay, or at a time."""
-        kernel, end_ns = self.kernel, self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
+        """Run the event loop until it is stopped, becomes idle or reaches ``until_ns``, and return True.
+
+        Return False without running if the replay is over, or if nothing more is due by ``until_ns``.
+        """
+        kernel = self.kernel
+        end_ns = self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
         self.stops_when_done = True
         next_ns = kernel.next_time()
         if self.done or (kernel.quiet and next_ns != kernel.now_ns) or next_ns > end_ns:
             return False
-        kernel.stopped()
+        kernel.stopped()  # reading the stop flag clears it
         kernel.drain(end_ns, until_quiet=True)
         kernel.stopped()
         return True
 
     def _prepare_run(self, until_ns: int | None) -> None:
         self.stops_when_done = until_ns is None
-        self.offers.stop_asking()
-        self.kernel.stopped()
+        self.offers.stop_offering()
+        self.kernel.stopped()  # clears the stop flag

@@ -1,4 +1,4 @@
-"""``replay``: run a trace of Pods on a list of nodes."""
+"""``replay``: run a trace (a table of jobs with arrival times, durations and requests) on a set of nodes, and return the results."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -18,7 +18,7 @@ from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
 from kubesim.workload.traces.reading import Trace
 
-if TYPE_CHECKING:  # slow to import, and a direct replay does not need it
+if TYPE_CHECKING:  # slow to import, and not needed in direct mode
     from kubesim.cluster.cluster import Cluster
 else:
     Cluster = Any  # so that typing.get_type_hints resolves the arguments
@@ -58,10 +58,10 @@ def replay(
         trace_format: Such as "swf" or "table"; by default it is recognised.
         columns: For any other table, the header and unit of each field: ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
         machine: For amounts that are fractions of a machine, its size: ``{"cpu": 64, "memory": "256Gi"}``. By default the nodes' size.
-        window: Replay only the jobs that arrive from one time until before another: ``"2d..3d"``, or a pair. Its start becomes time 0.
-        warm_start: The window starts with the jobs that ran or waited at its start, for the rest of their duration.
+        window: Replay only the jobs that arrive in this half-open interval: ``"2d..3d"``, or a pair of times. Its start becomes time 0.
+        warm_start: Also include the jobs that were running or waiting when the window began, with their remaining duration.
         load: Divide arrival times by this.
-        limit: Replay only the jobs that hold the first so many Pods.
+        limit: Replay only the first jobs, until they have at least this many Pods.
         saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
         faults: A FaultScenario file.
         until: Stop after this virtual time instead of when nothing more happens. Give it a unit, as in ``"30s"``.
@@ -69,11 +69,11 @@ def replay(
             ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.
         queue: ``"kubernetes"`` gives each job to the scheduler on arrival. ``"fifo"``, ``"sjf"``, ``"backfill"``, ``"conservative"``,
             ``"srtf"`` and ``"las"`` hold jobs in a batch queue; so does a function from a ``Job`` to its sort key, or a ``BatchQueue``.
-        quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` is each other owner.
+        quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` applies to each unlisted owner.
         borrowing: Let an owner exceed its quota by what the others leave idle.
         policy: A function from a ``Decision`` to the row of a feasible node, or None to leave that Pod to the scheduler.
         overcommit: Multiply the nodes' cpu and memory by this, or each by its own factor: ``{"cpu": 1.5}``.
-        progress: Called with the cluster from time to time, so it needs one.
+        progress: Called with the cluster from time to time. This requires cluster mode.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
 
     Raises:
@@ -84,9 +84,9 @@ def replay(
         >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
         120
     """
-    reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
-    reading["warm_start"] = warm_start
-    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **reading)
-    own = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
-    run = workload.start(workload.configure({**own, **options}), seed, need="progress=" if progress else "")
+    trace_options: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    trace_options["warm_start"] = warm_start
+    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **trace_options)
+    variant_options = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
+    run = workload.start(workload.configure({**variant_options, **options}), seed, need="progress=" if progress else "")
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

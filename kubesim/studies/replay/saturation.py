@@ -1,4 +1,4 @@
-"""Turn a trace into an experiment that fills a cluster: its jobs in random order, none of which ends."""
+"""Implement ``replay(saturate=...)``: turn a trace into one that fills the cluster, with jobs in random order that never end."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ from kubesim.workload.traces.trace import NEVER, PODS_MAX, Trace
 def saturating(trace: Trace, nodes: Sequence[Object], percent: float, seed: int) -> Trace:
     """Return the jobs in random order, repeated as needed and never finishing, until they request ``percent`` of the scarcest resource.
 
-    One percent arrives per second, so the time axis of the results reads as demand.
+    One percent of the capacity arrives per second, so the time in the results equals the percentage that has been requested.
     """
     capacity: Counter[str] = Counter()
     for node in nodes:
@@ -29,7 +29,9 @@ def saturating(trace: Trace, nodes: Sequence[Object], percent: float, seed: int)
     wanted = capacity[scarcest] * percent / 100
     if not 0 < wanted * trace.pod_count <= PODS_MAX * demand[scarcest]:
         raise ValueError(f"saturate is {percent:g} %; expected a positive percentage that 1 to {PODS_MAX:,} of these Pods reach")
-    stream, order, requested = Stream(seed, "trace/saturate"), list(range(trace.job_count)), 0
+    stream = Stream(seed, "trace/saturate")
+    order = list(range(trace.job_count))
+    requested = 0
     jobs: list[int] = []
     arrivals_ns = []
     while requested < wanted:
@@ -45,7 +47,7 @@ def saturating(trace: Trace, nodes: Sequence[Object], percent: float, seed: int)
 
 
 def _requests_per_job(trace: Trace) -> dict[str, list[int]]:
-    """By resource, with whole and shared GPUs as "gpu" in thousandths."""
+    """Return each job's total request, by resource. Whole and fractional GPUs are combined as "gpu", in thousandths."""
     columns: dict[str, Any] = dict(zip(trace.resources, trace.requests_PR.T))
     shares_P = np.array([share_of(template.labels) for template in trace.templates], np.int64)[trace.template_P]
     columns.pop(SHARE_RESOURCE, None)

@@ -1,4 +1,8 @@
-"""Name the Pods of a replay that a node autoscaler never lets finish."""
+"""Detect the Pods of a trace replay that can never finish because a node autoscaler keeps replacing their nodes.
+
+Karpenter expires nodes after a fixed lifetime, and an evicted Pod of a trace starts again from the beginning. Without this check, a
+replay with such a Pod would not end. Pods are identified by their index in the trace.
+"""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -14,52 +18,55 @@ if TYPE_CHECKING:
     from kubesim.studies.replay.player import Player
 
 
-class Stalled:
-    """A Pod that outlives its nodes is restarted for ever. It counts as endless, so that the replay ends without it.
+class StallDetector:
+    """Marks stalled Pods as never-ending, so that the replay does not wait for them, and reports them as warnings.
 
-    So does one that expiries keep interrupting, also through the preemptions that follow, while no job arrives and no Pod finishes.
+    A Pod is stalled if it must run at least as long as its node's lifetime. It is also stalled if it is evicted or preempted after
+    ``ROUNDS_MAX`` different node expiries, while no job arrives and no Pod finishes.
     """
 
     def __init__(self, player: "Player", autoscaler: "Autoscaler") -> None:
         self._player, self._autoscaler = player, autoscaler
         self._expiry_count = self._arrived_count = 0
-        self._rounds: dict[int, set[int]] = {}  # by Pod: after which expiries it was interrupted
-        self._first = ""
-        autoscaler.on_expiry.append(self._expires)
+        self._interruptions: dict[int, set[int]] = {}  # Pod -> the values of ``_expiry_count`` at which it was interrupted
+        self._first_stalled_job = ""  # its description, for the warning
+        autoscaler.on_expiry.append(self._on_node_expiry)
 
-    def _expires(self, node_name: str, lifetime_ns: int) -> None:
+    def _on_node_expiry(self, node_name: str, lifetime_ns: int) -> None:
         if not self._expiry_count:
-            self._player.on_end.append(self._ended)
+            self._player.on_end.append(self._on_pod_end)
         self._expiry_count += 1
         for pod in self._player.pods_of_node(node_name):
             if self._run_ns(pod) >= max(lifetime_ns, 1):
-                self._give_up(pod)
+                self._mark_stalled(pod)
 
-    def _ended(self, pod: int, state: int) -> None:
+    def _on_pod_end(self, pod: int, state: int) -> None:
         if state not in (State.EVICTED, State.PREEMPTED) or self._arrived_count != self._player.arrived_count:
-            self._arrived_count, self._rounds = self._player.arrived_count, {}
+            self._arrived_count = self._player.arrived_count  # the replay has made progress, so start counting again
+            self._interruptions = {}
             return
-        self._rounds.setdefault(pod, set()).add(self._expiry_count)
-        if len(self._rounds[pod]) == ROUNDS_MAX and self._run_ns(pod):
-            self._give_up(pod)
+        self._interruptions.setdefault(pod, set()).add(self._expiry_count)
+        if len(self._interruptions[pod]) == ROUNDS_MAX and self._run_ns(pod):
+            self._mark_stalled(pod)
 
     def _run_ns(self, pod: int) -> int:
-        """How long a Pod must run without a break; 0 if it is not meant to end."""
+        """Return how long a Pod must run without interruption; 0 if it is not meant to end."""
         pods, job = self._player.pods, self._player.trace.job_P[pod]
         run_ns = int(pods.work_ns_J[job])
         return 0 if run_ns == NEVER else run_ns
 
-    def _give_up(self, pod: int) -> None:
+    def _mark_stalled(self, pod: int) -> None:
         trace, job = self._player.trace, self._player.trace.job_P[pod]
         first = int(trace.first_pod_J[job])
         self._player.pods.endless.update(range(first, first + trace.size_J[job]) if trace.gang_J[job] else [pod])
-        self._first = self._first or f"{trace.place(job)}: job {trace.job_name(job)} takes {format_duration(self._run_ns(pod))}"
+        if not self._first_stalled_job:
+            self._first_stalled_job = f"{trace.place(job)}: job {trace.job_name(job)} takes {format_duration(self._run_ns(pod))}"
 
     def warnings(self) -> Iterator[str]:
-        """Those about the run so far."""
-        if self._first:
+        """Yield a warning about stalled Pods, and one about pending Pods for which the autoscaler cannot provide a node."""
+        if self._first_stalled_job:
             yield (
-                f"{self._first}, but nodes expire sooner, so it starts again and again and never finishes "
+                f"{self._first_stalled_job}, but nodes expire sooner, so it starts again and again and never finishes "
                 f"({counted(len(self._player.pods.endless), 'Pod')}). The run does not wait for such Pods; "
                 "raise the NodePool's expireAfter (720h by default), or set it to Never"
             )

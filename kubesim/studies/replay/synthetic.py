@@ -1,14 +1,14 @@
-"""A seeded trace of any size, for trying a replay without a download."""
+"""Generate a random trace of any size from a seed, so that a replay can be tried without downloading a real trace."""
 
 import numpy as np
 
 from kubesim.workload.traces.reading import Trace, read_trace
 from kubesim.workload.traces.trace import PODS_MAX
 
-POOLS = ((16, 64), (32, 128), (64, 256), (96, 384))  # cores, GiB
+POOLS = ((16, 64), (32, 128), (64, 256), (96, 384))  # the (cores, GiB) of each node size
 PODS_PER_NODE, POOL_NODES_MAX = 2000, 1250
 MEAN_SECONDS, MEAN_MILLICORES = 1800, 3000
-MEAN_LOAD, LOAD_SWING, WAVES = 0.9, 0.3, 4
+MEAN_LOAD, LOAD_SWING, WAVES = 0.9, 0.3, 4  # the mean, amplitude and number of periods of the load's sine wave
 
 
 def generate_trace(pod_count: int, seed: int = 0) -> Trace:

@@ -1,4 +1,7 @@
-"""Cluster mode: submit the Pods of a trace to an apiserver, as a batch system would."""
+"""Cluster mode: replay a trace of jobs by submitting its Pods to a simulated cluster's apiserver, as a batch system would.
+
+Pods are identified by their index in the trace. The base class ``Player`` decides when each one is created.
+"""
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -18,44 +21,44 @@ from kubesim.results.tabulate import tabulate
 from kubesim.scheduler import PodInfo
 from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
-from kubesim.studies.replay.stalled import Stalled
+from kubesim.studies.replay.stalled import StallDetector
 from kubesim.studies.replay.trace_pods import TracePods, prerequisites
 from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
-PASSING_REFUSALS = ("exceeded quota", "status unknown for quota")
-ENDS = {STATES[state].reason: state for state in (State.PREEMPTED, State.TIMED_OUT, State.DELETED, State.SUSPENDED)}
+RETRIABLE_ERRORS = ("exceeded quota", "status unknown for quota")
+STATE_BY_REASON = {STATES[state].reason: state for state in (State.PREEMPTED, State.TIMED_OUT, State.DELETED, State.SUSPENDED)}
 
 
 class ClusterPlayer(Player):
-    """Deletes each Pod when it has ended. One that a ResourceQuota refuses is submitted again when the quota's usage changes."""
+    """Deletes each Pod when it has ended. A Pod that a ResourceQuota rejects is submitted again when a quota is updated."""
 
     def __init__(self, cluster: Cluster, trace: Trace) -> None:
         if cluster.recorder is None or cluster.config.is_spread:
             raise ValueError("a trace needs record=True and a control plane in one process")
         self.cluster, self.pods, self._recorder = cluster, TracePods(trace, cluster.kernel.now_ns), cluster.recorder
-        self._existing: dict[tuple[str, str], int] = {}  # by namespace and name
-        self._refused: list[int] = []
-        self._retry = Wakeup(cluster.kernel, self._create_refused)
+        self._existing: dict[tuple[str, str], int] = {}  # (namespace, name) -> the Pod's index in the trace
+        self._refused: list[int] = []  # the Pods that a ResourceQuota rejected
+        self._retry = Wakeup(cluster.kernel, self._retry_refused)
         cluster.apply(prerequisites(trace))
         for job in np.flatnonzero(trace.gang_J).tolist():
             group = self.pods.group(job)
             self._send(create("podgroups.scheduling.k8s.io", group["metadata"]["namespace"], group))
-        for pod in _samples(trace):
-            self._send_pod(self.pods.submitted(pod), dryRun=True)
-        self._recorder.on_pod_end.append(lambda outcome: cluster.kernel.after(0, self._ended, outcome))
-        cluster.apiserver.audit.append(self._written)
+        for pod in _sample_pods(trace):
+            self._send_pod(self.pods.submitted_object(pod), dryRun=True)
+        self._recorder.on_pod_end.append(lambda outcome: cluster.kernel.after(0, self._on_pod_end, outcome))
+        cluster.apiserver.audit.append(self._on_write)
         super().__init__(cluster.kernel, trace, self._create, self._interrupt)
-        self._stalled = None if cluster.autoscaler is None else Stalled(self, cluster.autoscaler)
+        self._stall_detector = None if cluster.autoscaler is None else StallDetector(self, cluster.autoscaler)
 
     @property
     def scheduler(self) -> SchedulingLoop:
-        """The scheduler."""
+        """The cluster's scheduler."""
         return self.cluster.parts.scheduler
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
-        """Run until a time on the trace's clock, or else to the end."""
+        """Run until ``until_ns`` after the start of the trace, or to the end if it is None."""
         self._prepare_run(until_ns)
         try:
             if until_ns is not None:
@@ -67,16 +70,17 @@ class ClusterPlayer(Player):
                 raise
 
     def results(self, warnings: Iterable[object] = ()) -> Results:
-        """Return the run so far."""
+        """Return the results of the run so far."""
         cluster = self.cluster
-        faults, notes = cluster.faults.log if "faults" in vars(cluster) else (), [*warnings, *cluster.warnings]
-        notes += self._stalled.warnings() if self._stalled else ()
+        faults = cluster.faults.log if "faults" in vars(cluster) else ()  # ``cluster.faults`` is created on first use
+        notes = [*warnings, *cluster.warnings]
+        notes += self._stall_detector.warnings() if self._stall_detector else ()
         if self._refused:
-            notes.append(f"a ResourceQuota still refuses {len(self._refused):,} Pods, the first at {self._place(self._refused[0])}")
+            notes.append(f"a ResourceQuota still refuses {len(self._refused):,} Pods, the first at {self._location(self._refused[0])}")
         scaling = cluster.autoscaler.history if cluster.autoscaler else None
         return tabulate(self._recorder, self.kernel.now_ns, faults, notes, self.trace, self.origin_ns, scaling)
 
-    def _place(self, pod: int) -> str:
+    def _location(self, pod: int) -> str:
         return self.trace.place(self.trace.job_P[pod])
 
     # ---- Pods ----------------------------------------------------------------------------------------------------------------
@@ -86,37 +90,38 @@ class ClusterPlayer(Player):
         self.cluster.apiserver.call(request)
 
     def _send_pod(self, pod: Object, **options: Any) -> bool:
-        """Create a Pod; false if a quota has no room for it now."""
+        """Create a Pod. Return False if a ResourceQuota rejects it, and raise ValueError for any other rejection."""
         try:
             self._send(create("pods", pod["metadata"]["namespace"], pod, **options))
         except ApiError as error:
-            if any(text in error.message for text in PASSING_REFUSALS):
+            if any(text in error.message for text in RETRIABLE_ERRORS):
                 return False
             raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
         return True
 
     def _create(self, pod: int) -> None:
-        """Create a Pod, or keep it until a quota has room."""
-        obj = self.pods.submitted(pod)
+        """Create a Pod, or queue it for a retry if a ResourceQuota rejects it."""
+        obj = self.pods.submitted_object(pod)
         if self._send_pod(obj):
             self._existing[_key(obj)] = pod
         else:
             self._refused.append(pod)
 
-    def _create_refused(self) -> None:
-        """Try in order, but no Pod that requests as much as one of its template that was just refused."""
-        trace, waiting, self._refused = self.trace, self._refused, []
-        too_much: dict[int, list[list[int]]] = {}
+    def _retry_refused(self) -> None:
+        """Retry the rejected Pods in order. Skip a Pod that requests at least as much as a just-rejected Pod of the same template."""
+        trace = self.trace
+        waiting, self._refused = self._refused, []
+        refused_requests: dict[int, list[list[int]]] = {}  # by template
         for pod, template, requests in zip(waiting, trace.template_P[waiting].tolist(), trace.requests_PR[waiting].tolist()):
-            if any(all(map(int.__ge__, requests, other)) for other in too_much.get(template, ())):
+            if any(all(map(int.__ge__, requests, other)) for other in refused_requests.get(template, ())):
                 self._refused.append(pod)
                 continue
             self._create(pod)
             if self._refused[-1:] == [pod]:
-                too_much.setdefault(template, []).append(requests)
+                refused_requests.setdefault(template, []).append(requests)
 
     def _interrupt(self, pod: int, state: int) -> None:
-        """End a Pod now, if it exists."""
+        """End a Pod now, if it exists. ``state`` is the ``State`` that is recorded as the reason."""
         namespace, name = _key(self.trace.pod(pod))
         if pod in self._refused and state == State.DELETED:
             self._refused.remove(pod)
@@ -130,14 +135,15 @@ class ClusterPlayer(Player):
             self._send(patch("pods", namespace, name, {"status": {"conditions": [condition]}}, "strategic", "status"))
             self._send(delete("pods", namespace, name, gracePeriodSeconds=0))
 
-    def _ended(self, outcome: PodOutcome) -> None:
+    def _on_pod_end(self, outcome: PodOutcome) -> None:
         pod = self._existing.pop((outcome.namespace, outcome.name), None)
         if pod is not None:
             with suppress(ApiError):  # a preempted Pod is gone already
                 self._send(delete("pods", outcome.namespace, outcome.name, gracePeriodSeconds=0))
-            self.settle(pod, ENDS.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED))
+            self.settle(pod, STATE_BY_REASON.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED))
 
-    def _written(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+    def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        """Run the player's callbacks for a write that the apiserver has stored."""
         if self.on_nodes_change and (request.resource == "nodes" or (request.resource == "pods" and self._is_foreign(request, obj))):
             self._nodes_changed()
         if request.resource == "resourcequotas" and self._refused:
@@ -151,13 +157,14 @@ class ClusterPlayer(Player):
                     callback(pod, obj["status"].get("nominatedNodeName", ""))
 
     def _is_foreign(self, request: Request, pod: Object) -> bool:
+        """Return whether a write concerns a Pod that is not part of the trace."""
         return request.user != "trace" and _key(pod) not in self._existing
 
     def _is_assumed(self, pod: Object) -> bool:
         return self.engine.cache.is_assumed(pod["metadata"]["uid"])
 
     def pods_of_node(self, node_name: str) -> list[int]:
-        """Return the Pods on a node, or for "" those without one."""
+        """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""
         stored = (record.state for record in self._recorder.pods.values() if record.ended_ns is None)
         return [self._existing[_key(obj)] for obj in stored if obj["spec"].get("nodeName", "") == node_name and _key(obj) in self._existing]
 
@@ -185,8 +192,8 @@ def _key(pod: Object) -> tuple[str, str]:
     return pod["metadata"]["namespace"], pod["metadata"]["name"]
 
 
-def _samples(trace: Trace) -> Iterator[int]:
-    """One Pod of each template; of Pods that were given as objects, one of each spec."""
+def _sample_pods(trace: Trace) -> Iterator[int]:
+    """Return one Pod of each template, to validate with a dry run. If the trace was given as objects, return one of each spec."""
     if trace.objects is not None:
         return iter({id(obj["spec"]): pod for pod, obj in enumerate(trace.objects)}.values())
     return iter(trace.first_pod_J[np.unique(trace.template_J, return_index=True)[1]].tolist())

@@ -1,4 +1,10 @@
-"""The Pods of a trace as objects: with the deadline and the group that a player adds, and as a scheduler sees them."""
+"""Build the Pod and PodGroup objects of a trace replay, and track how long each Pod's next attempt runs.
+
+A trace stores its jobs as arrays, and Pods and jobs are identified by their indices in them. An *attempt* is one creation of a Pod; an
+interrupted Pod is created again. The time ``NEVER`` means that there is no such time.
+
+Dimension key: J jobs, P Pods.
+"""
 
 from functools import cached_property
 from typing import Any
@@ -14,7 +20,7 @@ from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, PodRequests
 from kubesim.types import Object
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Trace
 
-# What the apiserver adds to the spec of a table's Pod, as far as a scheduler plugin may care.
+# The defaults that an apiserver would add to a Pod's spec, limited to those that a scheduler plugin may read.
 SPEC_DEFAULTS = {
     "schedulerName": DEFAULT_SCHEDULER_NAME,
     "priority": 0,
@@ -28,10 +34,10 @@ SPEC_DEFAULTS = {
 
 
 class TracePods:
-    """Builds objects on demand. They share parts, so they are read-only.
+    """Builds objects on demand. The objects share nested dicts, so they are read-only.
 
     Attributes:
-        endless: The Pods whose further attempts have no duration.
+        endless: The Pods whose future attempts run forever, so that the replay does not wait for them.
     """
 
     def __init__(self, trace: Trace, origin_ns: int) -> None:
@@ -40,14 +46,14 @@ class TracePods:
 
     @cached_property
     def deadline_ns_J(self) -> Any:
-        """The time limits that cut a job short, rounded up to whole seconds as ``activeDeadlineSeconds`` needs; else NEVER."""
+        """Each job's time limit, rounded up to whole seconds for ``activeDeadlineSeconds``; NEVER if the job ends within it."""
         limit_ns_J, duration_ns_J = self._trace.time_limit_ns_J, self._trace.duration_ns_J
         rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND
         return np.where((limit_ns_J != NEVER) & ((rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)), rounded_ns_J, NEVER)
 
     @cached_property
     def duration_ns_J(self) -> Any:
-        """The durations; an endless job with a deadline gets a longer one, so that the run waits for the deadline."""
+        """Each job's duration. A never-ending job with a deadline gets one just past it, so that the replay waits for the deadline."""
         is_cut_J = (self._trace.duration_ns_J == NEVER) & (self.deadline_ns_J != NEVER)
         return np.where(is_cut_J, self.deadline_ns_J + SECOND, self._trace.duration_ns_J)
 
@@ -67,11 +73,13 @@ class TracePods:
         return np.repeat(self.deadline_ns_J, self._trace.size_J)
 
     def resume_after(self, pods: range, done_ns: int) -> None:
-        """Shorten the next attempts of some Pods of one job by the work that they have done."""
-        job, span = self._trace.job_P.item(pods.start), slice(pods.start, pods.stop)
+        """Shorten the next attempt of ``pods``, which belong to one job, by the ``done_ns`` of work that they have completed."""
+        job = self._trace.job_P.item(pods.start)
+        span = slice(pods.start, pods.stop)
         duration_ns, deadline_ns = self.duration_ns_J.item(job), self.deadline_ns_J.item(job)
         if deadline_ns != NEVER:
-            self.deadline_ns_P[span] = left_ns = max(-((done_ns - deadline_ns) // SECOND), 1) * SECOND
+            left_ns = max(-((done_ns - deadline_ns) // SECOND), 1) * SECOND  # rounded up to whole seconds
+            self.deadline_ns_P[span] = left_ns
             self.duration_ns_P[span] = left_ns + duration_ns - deadline_ns
         elif duration_ns != NEVER:
             self.duration_ns_P[span] = duration_ns - done_ns
@@ -86,7 +94,7 @@ class TracePods:
         spec = {"schedulingPolicy": {"gang": {"minCount": int(self._trace.size_J[job])}}}
         return {"apiVersion": "scheduling.k8s.io/v1alpha2", "kind": "PodGroup", "metadata": metadata, "spec": spec}
 
-    def submitted(self, pod: int) -> Object:
+    def submitted_object(self, pod: int) -> Object:
         """Return a Pod as it is sent to an apiserver."""
         obj, job = self._trace.pod(pod), self._trace.job_P[pod]
         if self._trace.gang_J[job]:
@@ -99,18 +107,18 @@ class TracePods:
             obj = with_annotations(obj, {RUN_FOR: "never"})
         return obj
 
-    # What ``PodInfo`` and ``PodFacts`` ask for when a plugin reads it.
+    # Without an apiserver, the scheduler's records (``PodInfo``, ``PodFacts``) load their fields lazily through the methods below.
 
-    def shown(self, pod: int, uid: str) -> Object:
-        """Return a new Pod as the scheduler sees it."""
-        obj = self.submitted(pod)
+    def stored_object(self, pod: int, uid: str) -> Object:
+        """Return a new Pod as an apiserver would store it: with a uid, a creation timestamp, defaults and a Pending status."""
+        obj = self.submitted_object(pod)
         arrival = format_time(self._origin_ns + int(self._trace.arrival_ns_P[pod]))
         metadata = {**obj["metadata"], "uid": uid, "creationTimestamp": arrival}
         return {**obj, "metadata": metadata, "spec": {**SPEC_DEFAULTS, **obj["spec"]}, "status": status_of(-1)}
 
     def object_of(self, info: PodInfo) -> Object:
-        """Return the object of a record that has none, with its node, GPUs, nomination and start."""
-        obj = self.shown(info.index, info.uid)
+        """Build the Pod object for a scheduler record, with its node, GPUs, nominated node and start time."""
+        obj = self.stored_object(info.index, info.uid)
         obj["status"] = status_of(info.started)
         if info.nominated_node:
             obj["status"]["nominatedNodeName"] = info.nominated_node
@@ -128,17 +136,17 @@ class TracePods:
 
     def spec(self, pod: int) -> Object:
         """Return the spec of a pending Pod."""
-        return {**SPEC_DEFAULTS, **self.submitted(pod)["spec"]}
+        return {**SPEC_DEFAULTS, **self.submitted_object(pod)["spec"]}
 
     def requests(self, pod: int) -> PodRequests:
-        """Return a Pod's requests."""
+        """Return a Pod's requests in the scheduler's form. The pairs are the (cpu, memory) that scoring uses."""
         amounts = self._trace.requests_PR[pod].tolist()
         real = {name: amount for name, amount in zip(self._trace.resources, amounts) if amount or name in (CPU, MEMORY)}
         return PodRequests(real, (amounts[0], amounts[1]), (amounts[0], amounts[1]))
 
 
 def status_of(started: int) -> Object:
-    """Return the status of a Pod that started so many seconds after 1970; -1 if it has not."""
+    """Return the status of a Pod that started at the Unix time ``started``, in seconds. A negative value means that it is pending."""
     return {"phase": "Pending"} if started < 0 else {"phase": "Running", "startTime": format_time(started * SECOND)}
 
 

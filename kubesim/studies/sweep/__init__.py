@@ -1,4 +1,4 @@
-"""Call a function for every point of a grid and every seed."""
+"""Parameter sweeps: call a function for every combination of parameter values and every seed, usually in parallel."""
 
 from functools import partial
 

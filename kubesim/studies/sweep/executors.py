@@ -1,4 +1,4 @@
-"""Where the runs of a sweep execute: in this process, in local processes, or on a Dask cluster."""
+"""The executors that a parameter sweep can run its tasks on: this process, a pool of local processes, or a Dask cluster."""
 
 import os
 import re
@@ -21,7 +21,7 @@ ExecutorSpec = Executor | int | str | None
 
 
 class SerialExecutor(Executor):
-    """Runs each task at once in this process, where a debugger can follow it."""
+    """Runs each task immediately in this process, where a debugger can step into it."""
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run the task and return its finished future."""
@@ -31,22 +31,22 @@ class SerialExecutor(Executor):
 
 
 class LocalPool(Executor):
-    """Worker processes that fail one by one. In a plain process pool, the death of one worker fails every task."""
+    """A pool of independent worker processes. In a standard process pool, the death of one worker would fail every task."""
 
     def __init__(self, workers: int) -> None:
         self._threads = ThreadPoolExecutor(workers)
-        self._processes: dict[int, Any] = {}
+        self._processes: dict[int, Any] = {}  # slot number -> an executor with a single process, started on first use
         self._closed = False
-        self._idle: SimpleQueue[int] = SimpleQueue()
+        self._idle_slots: SimpleQueue[int] = SimpleQueue()
         for slot in range(workers):
-            self._idle.put(slot)
+            self._idle_slots.put(slot)
 
     def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Queue a task. If its process dies, it is tried once more in a new one."""
         return self._threads.submit(self._run, lambda process: process.submit(fn, *args, **kwargs).result())
 
     def _run(self, task: Callable[[Any], Any]) -> Any:
-        slot = self._idle.get()
+        slot = self._idle_slots.get()
         try:
             for _attempt in range(2):
                 if self._closed:
@@ -61,7 +61,7 @@ class LocalPool(Executor):
                     self._processes.pop(slot).shutdown()
             raise BrokenExecutor("the worker process died twice during this run; it may have run out of memory")
         finally:
-            self._idle.put(slot)
+            self._idle_slots.put(slot)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Stop the processes now, also in the middle of a task."""
@@ -73,7 +73,7 @@ class LocalPool(Executor):
 
 @contextmanager
 def open_executor(spec: ExecutorSpec) -> Iterator[Executor]:
-    """Yield the executor that ``sweep``'s argument means. One that the caller passed is left open."""
+    """Yield the executor for the ``executor`` argument of ``sweep``. An executor that the caller created is not shut down."""
     if spec is None or (isinstance(spec, int) and 1 <= spec <= WORKERS_MAX):
         with LocalPool(spec or loky.cpu_count()) as pool:
             yield pool

@@ -1,4 +1,4 @@
-"""The points and seeds of a sweep."""
+"""Expand the ``grid`` and ``seeds`` arguments of ``sweep`` into a list of points (sets of keyword arguments) and a list of seeds."""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,7 +15,7 @@ Seeds = int | Iterable[int]
 
 
 class Point(NamedTuple):
-    """The function's keyword arguments, and how they appear in the table."""
+    """One combination of keyword arguments for the swept function, and the label that each has in the table of results."""
 
     arguments: dict[str, Any]
     labels: dict[str, Any]
@@ -23,7 +23,7 @@ class Point(NamedTuple):
 
 def expand(grid: Grid, seeds: Seeds) -> tuple[list[Point], list[int]]:
     """Return the points and the seeds. Raises ValueError."""
-    combinations: Iterable[Sequence[tuple[str, Any, Any]]]
+    combinations: Iterable[Sequence[tuple[str, Any, Any]]]  # each point as (name, label, value) triples
     if isinstance(grid, Mapping):
         combinations = product(*(_axis(name, values) for name, values in grid.items()))
     elif grid and all(isinstance(point, Mapping) for point in grid):
@@ -51,6 +51,7 @@ def seed_list(seeds: Seeds) -> list[int]:
 
 
 def _axis(name: str, values: Any) -> list[tuple[str, Any, Any]]:
+    """Return a (name, label, value) triple for each value of one argument of the grid."""
     if isinstance(values, Mapping):
         pairs = list(values.items())
     else:
@@ -62,15 +63,18 @@ def _axis(name: str, values: Any) -> list[tuple[str, Any, Any]]:
 
 
 def _argument(value: Any) -> Any:
+    """Return a value as it is sent to a worker. The ``Path`` of a file is replaced by the file's name and content."""
     return InputFile(value.name, value.read_bytes()) if isinstance(value, Path) and value.is_file() else value
 
 
 def _label(name: str, value: Any) -> Any:
-    def plain(part: Any) -> Any:
+    """Return a JSON-compatible label for a value. Functions and classes are labelled by their names."""
+
+    def to_json(part: Any) -> Any:
         if hasattr(part, "__name__"):
             return part.__name__
         if " at 0x" in str(part):
             raise ValueError(f'a {type(part).__name__} has no name for the table; label it: grid={{"{name}": {{"label": value}}}}')
         return part.tolist() if hasattr(part, "tolist") else str(part)
 
-    return json.loads(json.dumps(value, default=plain))
+    return json.loads(json.dumps(value, default=to_json))

@@ -1,4 +1,8 @@
-"""The output folder of a sweep: a manifest that identifies the study, and a line per finished run."""
+"""Read and write the output folder of a parameter sweep, from which an interrupted sweep can resume.
+
+The folder has a manifest file with the fingerprint of the *study* (the sweep's code and inputs), and a journal with one JSON line per
+finished run.
+"""
 
 import fcntl
 import json
@@ -31,9 +35,9 @@ def read_journal(folder: Path) -> dict[Key, Record]:
 
 @contextmanager
 def open_journal(folder: Path, study: str) -> Iterator[Callable[[Record], None]]:
-    """Claim or reopen the folder of the study with this fingerprint, and yield the function that appends a record.
+    """Create or reopen the output folder for the fingerprint ``study``, and yield a function that appends a record.
 
-    Raises ValueError if the folder holds anything else, or another process is writing to it.
+    Raises ValueError if the folder contains anything else, or another process is writing to it.
     """
     if not (folder / folders.MANIFEST).exists():
         folders.create(folder, KIND, study=study)
@@ -45,7 +49,7 @@ def open_journal(folder: Path, study: str) -> Iterator[Callable[[Record], None]]
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise ValueError(f"{folder} is in use by a study that is still running") from None
-        file.truncate((folder / JOURNAL).read_bytes().rfind(b"\n") + 1)
+        file.truncate((folder / JOURNAL).read_bytes().rfind(b"\n") + 1)  # drop an incomplete last line
 
         def append(record: Record) -> None:
             file.write(json.dumps(record, separators=(",", ":")).encode() + b"\n")

@@ -1,4 +1,8 @@
-"""Send functions and their inputs to workers that share no disk with us, and recognise them again in a later process."""
+"""Serialize the function and arguments of a parameter sweep for its workers, and compute fingerprints of them.
+
+A worker may run on another machine, so ``pack`` includes the code of the user's own modules. ``fingerprint`` lets a later process
+recognise the same sweep and resume it.
+"""
 
 import hashlib
 import io
@@ -33,22 +37,25 @@ def _is_user_module(name: str) -> bool:
 
 class _Pickler(cloudpickle.Pickler):
     def reducer_override(self, obj: Any) -> Any:
-        if isinstance(obj, type(_is_user_file)) and _is_user_module(obj.__module__):  # cloudpickle sends a cached function by name
-            return _cached, (obj.__wrapped__, obj.cache_parameters())
+        # cloudpickle would send an ``lru_cache`` wrapper only by name. ``type(_is_user_file)`` is the class of such wrappers.
+        if isinstance(obj, type(_is_user_file)) and _is_user_module(obj.__module__):
+            return _rebuild_lru_cache, (obj.__wrapped__, obj.cache_parameters())
         return super().reducer_override(obj)
 
 
-def _cached(function: Any, parameters: dict[str, Any]) -> Any:
+def _rebuild_lru_cache(function: Any, parameters: dict[str, Any]) -> Any:
     return lru_cache(**parameters)(function)
 
 
 def pack(value: Any) -> bytes:
     """Pickle a value together with the code that it needs from the user's own modules. Raises ValueError if that is impossible."""
     registered = cloudpickle.list_registry_pickle_by_value()
-    own = [each for name, each in list(sys.modules.items()) if _is_user_module(name) and each.__name__ == name and name not in registered]
+    user_modules = [
+        each for name, each in list(sys.modules.items()) if _is_user_module(name) and each.__name__ == name and name not in registered
+    ]
     try:
-        return _dump(value, own)
-    except ValueError:  # a module holds a lock, an open file or the like: leave it to the worker to import it
+        return _dump(value, user_modules)
+    except ValueError:  # a module contains something unpicklable, such as a lock, so the worker has to import the modules
         return _dump(value, [])
 
 
@@ -56,7 +63,8 @@ def _dump(value: Any, by_value: list[ModuleType]) -> bytes:
     for module in by_value:
         cloudpickle.register_pickle_by_value(module)
     try:
-        _Pickler(file := io.BytesIO()).dump(value)
+        file = io.BytesIO()
+        _Pickler(file).dump(value)
         return zlib.compress(file.getbuffer(), 1)
     except (pickle.PicklingError, TypeError) as error:
         raise ValueError(f"the function or its arguments cannot be sent to a worker: {error}; create that inside the function") from error
@@ -79,17 +87,17 @@ def _digest(value: Any, seen: dict[int, tuple[Any, str]]) -> str:
     if value is None or isinstance(value, str | int | float | bytes):
         return repr(value)
     if id(value) not in seen:
-        seen[id(value)] = value, "cycle"  # holding the value keeps its id from being reused
+        seen[id(value)] = value, "cycle"  # storing the value keeps it alive, so that its id is not reused
         if isinstance(value, set | frozenset):
             parts = sorted(_digest(part, seen) for part in value)
         else:
-            parts = [_digest(part, seen) for part in _parts(value)]
+            parts = [_digest(part, seen) for part in _hashed_components(value)]
         seen[id(value)] = value, hashlib.blake2b(",".join([type(value).__name__, *parts]).encode(), digest_size=16).hexdigest()
     return seen[id(value)][1]
 
 
-def _parts(value: Any) -> Any:
-    """What determines a value. File names and line numbers do not."""
+def _hashed_components(value: Any) -> Any:
+    """Return the components of a value that its fingerprint covers. File names and line numbers are left out."""
     match value:
         case list() | tuple():
             return value
@@ -98,19 +106,20 @@ def _parts(value: Any) -> Any:
         case CodeType():
             return value.co_code, value.co_consts, value.co_names
         case ModuleType():
-            own = vars(value) if _is_user_module(value.__name__) else {}
-            return value.__name__, {name: item for name, item in own.items() if not name.startswith("__")}
+            attributes = vars(value) if _is_user_module(value.__name__) else {}
+            return value.__name__, {name: item for name, item in attributes.items() if not name.startswith("__")}
         case FunctionType() | type() if not _is_user_module(value.__module__):
             return value.__module__, value.__qualname__
         case FunctionType():
-            used = [value.__globals__.get(name) for name in _names(value.__code__)]
+            used = [value.__globals__.get(name) for name in _referenced_names(value.__code__)]
             return value.__code__, value.__defaults__, value.__kwdefaults__, used, [cell.cell_contents for cell in value.__closure__ or ()]
         case type():
             return value.__name__, value.__bases__, [item for item in sorted(vars(value).items()) if item[0] not in _CLASS_BOOKKEEPING]
-    return _reduced(value)
+    return _pickle_components(value)
 
 
-def _reduced(value: Any) -> list[Any]:
+def _pickle_components(value: Any) -> list[Any]:
+    """Return the components that pickling would save for a value, or [] if it cannot be pickled."""
     reducer = cloudpickle.Pickler.dispatch_table.get(type(value))
     try:
         reduced = reducer(value) if reducer else value.__reduce_ex__(4)
@@ -118,11 +127,12 @@ def _reduced(value: Any) -> list[Any]:
         return []  # a lock, an open file or the like
     if isinstance(reduced, str):
         return [reduced, getattr(value, "__wrapped__", None)]
+    # In the tuple of ``__reduce__``, the items after the callable, the arguments and the state may be iterators.
     return [list(part) if index > 2 and isinstance(part, Iterator) else part for index, part in enumerate(reduced)]
 
 
-def _names(code: CodeType) -> Iterator[str]:
+def _referenced_names(code: CodeType) -> Iterator[str]:
     yield from (name for name in code.co_names if not name.startswith("__"))
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _names(constant)
+            yield from _referenced_names(constant)

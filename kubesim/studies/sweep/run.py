@@ -1,4 +1,7 @@
-"""``sweep``: call a function for every point of a grid and every seed, on any executor."""
+"""``sweep``: call a function for every combination of parameter values and every seed, usually in parallel.
+
+With an output folder, each result is appended to a journal file as it arrives, so that an interrupted sweep can resume.
+"""
 
 import inspect
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
@@ -11,7 +14,7 @@ from typing import Any
 from kubesim.results import Table
 from kubesim.studies.sweep.executors import ExecutorSpec, open_executor
 from kubesim.studies.sweep.grid import Grid, Point, Seeds, expand
-from kubesim.studies.sweep.inputs import named_contents
+from kubesim.studies.sweep.inputs import hash_input_files
 from kubesim.studies.sweep.journal import Key, Record, open_journal, read_journal
 from kubesim.studies.sweep.packing import fingerprint, pack
 from kubesim.studies.sweep.task import Outcome, failure, run_task
@@ -33,14 +36,14 @@ def sweep(
     """Call ``function(**point, seed=seed)`` for every point of the grid and every seed.
 
     Args:
-        function: Returns ``Results`` (its metrics count), a dict of plain values, or one value. It is sent to the workers together
+        function: Returns ``Results`` (whose metrics are kept), a dict of JSON values, or one value. It is sent to the workers together
             with what it uses from your own modules.
         grid: Argument name to a list of values, or to a dict from label to value; every combination is a point. Or a list of points.
             A ``pathlib.Path`` to a file is copied to the worker.
         seeds: A count (0, 1, ...), or the seeds.
         executor: None for a process per CPU, a number of processes, "serial", the address of a Dask scheduler, a Dask client,
             or any ``concurrent.futures.Executor``.
-        output: A folder to write each result to as it arrives. The same call again runs only what is missing or failed.
+        output: A folder to write each result to as it arrives. Repeating the call runs only what is missing or failed.
         progress: Whether to show a bar on a terminal or in a notebook, or a function of (runs done, runs in all).
 
     Returns:
@@ -64,28 +67,33 @@ def load_sweep(folder: str | Path) -> Table:
 def run_sweep(
     function: Callable[..., Any], grid: Grid, seeds: Seeds, executor: ExecutorSpec, output: str | Path | None, progress: bool | OnProgress
 ) -> Table:
-    """``sweep`` without the CSV export."""
-    points, numbers = expand(grid, seeds)
+    """Run a sweep like ``sweep``, but do not write ``runs.csv``."""
+    points, seed_numbers = expand(grid, seeds)
     _check_signature(function, points)
-    packed, arguments = pack(function), [pack(point.arguments) for point in points]
-    keys = [(index, seed) for index in range(len(points)) for seed in numbers]
+    packed = pack(function)
+    arguments = [pack(point.arguments) for point in points]
+    keys = [(index, seed) for index in range(len(points)) for seed in seed_numbers]
     with ExitStack() as stack:
         pool = stack.enter_context(open_executor(executor))
         append = None if output is None else stack.enter_context(open_journal(Path(output), _identity(function, points, Path(output))))
         records = {} if output is None else read_journal(Path(output))
-        tasks = {key: (VERSION, packed, arguments[key[0]], key[1]) for key in keys if "values" not in records.get(key, {})}
+        to_run = [key for key in keys if "values" not in records.get(key, {})]  # missing or failed
+        tasks = {(index, seed): (VERSION, packed, arguments[index], seed) for index, seed in to_run}
         report = progress if callable(progress) else stack.enter_context(_progress_bar(progress))
-        report(done := len(keys) - len(tasks), len(keys))
+        done = len(keys) - len(tasks)
+        report(done, len(keys))
         for (index, seed), outcome in stack.enter_context(closing(_execute(pool, tasks))):
             records[index, seed] = {"point": index, "parameters": points[index].labels, "seed": seed, **outcome}
             if append is not None:
                 append(records[index, seed])
-            report(done := done + 1, len(keys))
+            done += 1
+            report(done, len(keys))
     return _table(records[key] for key in keys)
 
 
 def _identity(function: Callable[..., Any], points: list[Point], output: Path) -> str:
-    return fingerprint((function, points, named_contents([point.arguments for point in points], output)))
+    """Return a fingerprint of the sweep's function, points and input files, which the output folder must match."""
+    return fingerprint((function, points, hash_input_files([point.arguments for point in points], output)))
 
 
 def _check_signature(function: Callable[..., Any], points: list[Point]) -> None:
@@ -126,12 +134,12 @@ def _execute(executor: Executor, tasks: Mapping[Key, tuple[Any, ...]]) -> Genera
 def _outcome(future: Future[Outcome]) -> Outcome:
     try:
         return future.result()
-    except Exception as error:  # the executor's own: a lost worker, a cancelled task
+    except Exception as error:  # raised by the executor, for example for a lost worker or a cancelled task
         return failure(error)
 
 
 def _table(records: Iterable[Record]) -> Table:
-    """A value that is named like a parameter, ``seed`` or ``error`` gets the prefix ``result_``."""
+    """Return the table of runs. A result column that is named like a parameter, ``seed`` or ``error`` gets the prefix ``result_``."""
     records = list(records)
     columns = Table.from_rows({**record["parameters"], "seed": record["seed"]} for record in records).columns
     for name, values in Table.from_rows(record.get("values", {}) for record in records).columns.items():

@@ -1,4 +1,4 @@
-"""One run of a sweep, as a worker executes it."""
+"""The worker's side of a parameter sweep: unpickle the user's function, call it once, and return its result as JSON values."""
 
 import json
 import traceback
@@ -15,13 +15,13 @@ Outcome = dict[str, Any]  # {"values": {...}}, or {"error": ..., "traceback": ..
 
 
 class InputFile(NamedTuple):
-    """A file that travels with the task."""
+    """A file argument whose content is sent with the task, since the worker may be on another machine."""
 
     name: str
     content: bytes
 
     def restore(self, folder: Path) -> Path:
-        """Write the file to a new folder of the worker."""
+        """Create ``folder`` on the worker, write the file into it, and return the file's path."""
         folder.mkdir()
         path = folder / self.name
         path.write_bytes(self.content)
@@ -29,7 +29,7 @@ class InputFile(NamedTuple):
 
 
 def run_task(version: str, function: bytes, arguments: bytes, seed: int) -> Outcome:
-    """Call the packed function with the packed arguments. An exception becomes the outcome."""
+    """Call the pickled function with the pickled arguments. An exception is returned as the outcome, not raised."""
     if version != VERSION:
         return failure(RuntimeError(f"the worker has kubesim {VERSION}; expected {version}, since results differ between versions"))
     with TemporaryDirectory(prefix="kubesim-") as folder:
@@ -38,7 +38,8 @@ def run_task(version: str, function: bytes, arguments: bytes, seed: int) -> Outc
             files = {name: value.restore(Path(folder, name)) for name, value in given.items() if isinstance(value, InputFile)}
             return {"values": _values(unpack(function)(**{**given, **files}, seed=seed))}
         except (Exception, SystemExit) as error:
-            return {key: text.replace(f"{folder}/", "") for key, text in failure(error).items()}  # the same on every worker
+            # Remove the temporary folder's name, so that the message is the same on every worker.
+            return {key: text.replace(f"{folder}/", "") for key, text in failure(error).items()}
 
 
 def failure(error: BaseException) -> Outcome:
@@ -47,14 +48,14 @@ def failure(error: BaseException) -> Outcome:
 
 
 def _values(result: Any) -> dict[str, Any]:
-    """The columns of a result. They pass through JSON here, so a fresh result equals one that is read back from the journal."""
+    """Return a result as columns. They pass through JSON here, so that a fresh result equals one that is read back from disk."""
     if isinstance(result, Results):
         result = result.metrics
-    text = json.dumps(dict(result) if isinstance(result, Mapping) else {"value": result}, default=_plain)
+    text = json.dumps(dict(result) if isinstance(result, Mapping) else {"value": result}, default=_numpy_to_json)
     return json.loads(text, parse_constant=lambda name: None if name == "NaN" else float(name))
 
 
-def _plain(value: Any) -> Any:
+def _numpy_to_json(value: Any) -> Any:
     if not hasattr(value, "tolist"):
         raise TypeError(f"the function returned a {type(value).__name__}; expected Results, a number, or a dict of numbers and strings")
     return value.tolist()

@@ -1,4 +1,4 @@
-"""scheduler_perf workloads: read a file of test cases, and run one against an apiserver and a scheduler."""
+"""Run the workload files of scheduler_perf, upstream's scheduler benchmark, against kubesim's apiserver and scheduler."""
 
 from kubesim.workload.scheduler_perf.cases import Case, Workload, read_cases, shipped
 from kubesim.workload.scheduler_perf.run import Outcome, run

@@ -1,4 +1,8 @@
-"""Read a scheduler_perf file: test cases, each with operations (``workloadTemplate``) and the sizes to run them at (``workloads``)."""
+"""Read and validate a workload file of scheduler_perf, upstream's scheduler benchmark.
+
+The file is a list of test cases. Each case has a list of operations (``workloadTemplate``), such as createNodes and createPods, and a
+list of parameter sets to run them with (``workloads``).
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -19,11 +23,11 @@ CASES = satisfying(lambda value: isinstance(value, list), "a list of test cases"
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """One size of a case. Labels and feature gates include the case's.
+    """One parameter set of a test case, such as 500 nodes and 1,000 Pods. Its labels and feature gates include those of the case.
 
     Attributes:
-        threshold: as the file gives it; it belongs to another machine and is not enforced. The same holds for ``upstream``.
-        expect: how many measured Pods must be "scheduled" and "unschedulable"; by default all must be scheduled.
+        threshold: The file's throughput threshold. It was measured on another machine, so it is not enforced; neither is ``upstream``.
+        expect: How many measured Pods must be "scheduled" and "unschedulable". By default, all must be scheduled.
     """
 
     name: str
@@ -37,7 +41,7 @@ class Workload:
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """A test case. Each template field of an operation holds an ``ObjectTemplate``, under its name without "Path"."""
+    """A test case. In its operations, templates are loaded: ``podTemplatePath`` yields an ``ObjectTemplate`` under ``podTemplate``."""
 
     name: str
     operations: tuple[Object, ...]
@@ -46,37 +50,38 @@ class Case:
 
 
 def shipped() -> list[Path]:
-    """The workload files that come with kubesim, by name."""
+    """Return the workload files that come with kubesim, sorted by name."""
     return sorted(SHIPPED.glob("*.yaml"))
 
 
 def read_cases(path: Path, refused: dict[str, list[Problem]] | None = None) -> list[Case]:
-    """The cases of a file. Raises ManifestError with every problem: file, line, field, value, expectation.
+    """Return the cases of a file. Raises ManifestError with the line and field of every problem.
 
-    With ``refused``, a case that is wrong goes there with its problems, by name; only a file without a usable case is an error.
+    If ``refused`` is given, the problems of each invalid case are stored in it by the case's name, and the error is raised only if no case
+    is valid.
     """
     cases: list[Case] = []
-    wrong: dict[str, list[Problem]] = {}
+    invalid: dict[str, list[Problem]] = {}
     for document in load_documents(path):
         for index, entry in enumerate(check(strict(document, str(path)).value, CASES, str(path), document)):
             reader = _Reader(path, document)
             case = reader.case(f"[{index}]", entry)
             if case is None or reader.problems:
                 name = entry.get("name") if isinstance(entry, dict) else None
-                wrong.setdefault(str(name or f"[{index}]"), []).extend(dict.fromkeys(reader.problems))
+                invalid.setdefault(str(name or f"[{index}]"), []).extend(dict.fromkeys(reader.problems))
             else:
                 cases.append(case)
-    if wrong and (refused is None or not cases):
-        raise ManifestError([problem for problems in wrong.values() for problem in problems])
+    if invalid and (refused is None or not cases):
+        raise ManifestError([problem for problems in invalid.values() for problem in problems])
     if refused is not None:
-        refused |= wrong
+        refused |= invalid
     return cases
 
 
 def find(cases: list[Case], pattern: str, labels: Collection[str] = ()) -> Iterator[tuple[Case, Workload]]:
-    """The workloads named "Case" or "Case/Workload" that have all ``labels``; "-label" excludes one.
+    """Yield the workloads that match ``pattern`` ("Case" or "Case/Workload") and have all ``labels``. "-label" excludes a label.
 
-    Without a name and labels: those labelled "performance", or all if none is.
+    Without a pattern and labels, yield the workloads labelled "performance", or all of them if none has that label.
     """
     pairs = [(case, workload) for case in cases for workload in case.workloads]
     if not pattern and not labels and any("performance" in workload.labels for _, workload in pairs):
@@ -93,7 +98,7 @@ def is_parameter(value: Any) -> bool:
 
 
 def template_parameter(value: Any, params: Mapping[str, Any]) -> Any:
-    """A value of ``templateParams``: ``$name`` is that parameter, and ``$name|default`` falls back on a YAML value."""
+    """Resolve a value of ``templateParams``: ``$name`` is that parameter, and ``$name|default`` falls back on a YAML value."""
     if not is_parameter(value):
         return value
     name, _, default = value[1:].partition("|")
@@ -101,7 +106,7 @@ def template_parameter(value: Any, params: Mapping[str, Any]) -> Any:
 
 
 class _Reader(Checker):
-    """Reads one case."""
+    """Reads one case, and collects its errors in ``problems``. Each ``at`` argument is the path of a value in the file."""
 
     def __init__(self, path: Path, document: Document) -> None:
         super().__init__(str(path), document, any_case=True)
@@ -112,11 +117,11 @@ class _Reader(Checker):
         if entry is None:
             return None
         default = self._template(at, entry, "defaultPodTemplate", "Pod")
-        places = [(f"{at}.workloads[{index}]", each) for index, each in enumerate(entry["workloads"])]
-        workloads = {place: _workload(found, entry) for place, each in places if (found := self.record(place, each, WORKLOAD))}
-        steps = enumerate(entry["workloadTemplate"])
-        operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default, workloads) for index, each in steps]
-        config = self._beside(entry["schedulerConfigPath"]) if entry.get("schedulerConfigPath") else None
+        located = [(f"{at}.workloads[{index}]", each) for index, each in enumerate(entry["workloads"])]
+        workloads = {where: _workload(found, entry) for where, each in located if (found := self.record(where, each, WORKLOAD))}
+        numbered = enumerate(entry["workloadTemplate"])
+        operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default, workloads) for index, each in numbered]
+        config = self._resolve_path(entry["schedulerConfigPath"]) if entry.get("schedulerConfigPath") else None
         return Case(entry["name"], tuple(filter(None, operations)), tuple(workloads.values()), config)
 
     def _operation(self, at: str, value: Any, default: ObjectTemplate | None, workloads: Mapping[str, Workload]) -> Object | None:
@@ -125,6 +130,7 @@ class _Reader(Checker):
             self.invalid(f"{at}.opcode", code, f"expected one of {', '.join(OPERATIONS)}")
             return None
         fields, required = OPERATIONS[code]
+        # A scalar field ``x`` may be given as ``xParam: $name`` instead, and then ``x`` is not required.
         scalars = {f"{name}Param": kind for name, kind in fields.items() if kind in (COUNT, bool, duration)}
         required = tuple(name for name in required if f"{name}param".lower() not in map(str.lower, value))
         entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(scalars, str)}, required))
@@ -143,10 +149,13 @@ class _Reader(Checker):
         return entry
 
     def _check_parameter(self, at: str, parameter: str, kind: Any, workloads: Mapping[str, Workload]) -> None:
-        name, has_default, _ = parameter.removeprefix("$").partition("|") if kind is object else (parameter.removeprefix("$"), "", "")
-        for place, workload in workloads.items():
+        """Check that every workload defines the parameter, with a value of type ``kind``."""
+        name, has_default = parameter.removeprefix("$"), ""
+        if kind is object:  # a value of ``templateParams``, which may have the form ``$name|default``
+            name, has_default, _ = name.partition("|")
+        for where, workload in workloads.items():
             if name in workload.params:
-                self.value(f"{place}.params.{name}", workload.params[name], kind)
+                self.value(f"{where}.params.{name}", workload.params[name], kind)
             elif not has_default:
                 self.invalid(at, parameter, f'expected a parameter of every workload; "{workload.name}" lacks it')
 
@@ -156,7 +165,7 @@ class _Reader(Checker):
             self.complain(at, "expected both persistentVolumeTemplatePath and persistentVolumeClaimTemplatePath, or neither")
         if entry["opcode"] == "churn":
             given = [(f"{at}.{name}[{i}]", each) for name in ("templatePaths", "templates") for i, each in enumerate(entry.get(name, ()))]
-            entry["templates"] = [self._load(place, each, "") for place, each in given]
+            entry["templates"] = [self._load(where, each, "") for where, each in given]
             if not given:
                 self.complain(f"{at}.templatePaths", "missing")
 
@@ -167,13 +176,13 @@ class _Reader(Checker):
     def _load(self, at: str, given: str | Object, kind: str) -> ObjectTemplate | None:
         try:
             if isinstance(given, str):
-                return ObjectTemplate(given, read_text(self._beside(given)), kind)
+                return ObjectTemplate(given, read_text(self._resolve_path(given)), kind)
             return ObjectTemplate("inline template", given, kind)
         except ManifestError as error:
             self.complain(at, str(error))
             return None
 
-    def _beside(self, name: str) -> Path:
+    def _resolve_path(self, name: str) -> Path:
         """Resolve a path relative to the file's folder, or to its parent in upstream's older layout (config/performance-config.yaml)."""
         folder = self._path.parent
         return next((path for path in (folder / name, folder / ".." / name) if path.is_file()), folder / name)

@@ -1,6 +1,6 @@
-"""The fields of a scheduler_perf file, with their types.
+"""The schema of a workload file of scheduler_perf, upstream's scheduler benchmark. A ``Record`` has field types, then the required fields.
 
-Beside upstream's ``...TemplatePath`` fields, a template may stand in the file itself (``podTemplate``, ``nodeTemplate``, ``templates``).
+In addition to upstream's ``...TemplatePath`` fields, a template may be written inline (``podTemplate``, ``nodeTemplate``, ``templates``).
 In an operation, a scalar field ``x`` may be given as ``xParam: $name`` instead.
 
 Upstream: test/integration/scheduler_perf (scheduler_perf.go, operations.go, update.go, dra.go).
@@ -16,7 +16,7 @@ COUNT = whole(0, COUNT_MAX)
 
 
 def duration(value: Any) -> int:
-    """A duration of at most an hour, in nanoseconds."""
+    """Parse a duration of at most an hour, and return it in nanoseconds. Raises ValueError for any other value."""
     if (span_ns := read_duration(value)) > HOUR:
         raise ValueError('expected a duration of at most 1h, such as "10s"')
     return span_ns
@@ -89,7 +89,7 @@ OPERATIONS = {
     "startCollectingProfile": Record({"type": str, "filePath": str}),
     "stopCollectingProfile": Record({"type": str}),
 }
-# The kind that each template field holds; "" is any.
+# The kind of object that each template field must have; "" allows any kind.
 TEMPLATE_KINDS = {
     "podTemplate": "Pod",
     "nodeTemplate": "Node",

@@ -1,4 +1,7 @@
-"""The objects that scheduler_perf makes beside its templates: default node and Pod, CSINodes, bound volumes, devices.
+"""The objects that upstream's scheduler benchmark, scheduler_perf, creates in code rather than from template files.
+
+They are the default Node and Pod, CSINodes, bound volumes and DRA devices. An ``operation`` is one entry of a test case's
+``workloadTemplate``, and the ``testbed`` is the control plane that the case runs on.
 
 Upstream: test/integration/scheduler_perf (util.go, dra.go), test/utils/runners.go.
 """
@@ -19,12 +22,12 @@ VOLUME_ID_FIELDS = {"csi": "volumeHandle", "awsElasticBlockStore": "volumeID"}
 
 
 def labelled(obj: Object, labels: Object) -> Object:
-    """A copy with more labels."""
+    """Return a copy of ``obj`` with ``labels`` added."""
     return {**obj, "metadata": {**obj["metadata"], "labels": {**(obj["metadata"].get("labels") or {}), **labels}}}
 
 
 def node_of(template: Object, name: str) -> Object:
-    """A node with the usual labels. A template that states its number of Pods is complete; any other gets default resources."""
+    """Return a Node with the standard labels. Missing resources get defaults, unless the template's capacity includes ``pods``."""
     status = template.get("status") or NODE_STATUS
     node = from_template({**template, "status": status}, name)
     if "pods" in (status.get("capacity") or ()):

@@ -1,4 +1,7 @@
-"""Measure a workload: the time spent in scheduling cycles, the time of the whole phase, and where the measured Pods went."""
+"""Measure a run of the scheduler benchmark scheduler_perf: the time in scheduling cycles, the total time, and each Pod's placement.
+
+Only the *measured* Pods count: those that the workload selects while it collects metrics.
+"""
 
 import hashlib
 from collections.abc import Callable
@@ -9,32 +12,33 @@ from kubesim.types import Object
 from kubesim.workload.scheduler_perf.testbed import Testbed
 
 PERCENTS = (50, 90, 95, 99)
-Selects = Callable[[Object], bool]
+PodPredicate = Callable[[Object], bool]
 
 
 @dataclass(slots=True)
 class Outcome:
-    """What a run did with its measured Pods. Times in ns."""
+    """The measurements of one workload. Times are in nanoseconds."""
 
     name: str
     node_count: int = 0
     pod_count: int = 0  # measured
     scheduled_count: int = 0
     unschedulable_count: int = 0
-    victim_count: int = 0
-    duration_ns: int = 0  # of all scheduling cycles while metrics were collected
-    latencies_ns: list[int] = field(default_factory=list)  # of each measured Pod: its cycles, with the Pods decided in the same call
-    digest: str = ""  # of every measured Pod's node
-    problems: list[str] = field(default_factory=list)  # where the work was not what the workload expects
-    total_ns: int = 0  # of everything while metrics were collected: also create, watch, queue, bind and Events
+    victim_count: int = 0  # Pods that were preempted
+    duration_ns: int = 0  # the time in scheduling cycles while metrics were collected
+    # For each measured Pod, the time in its scheduling cycles. A Pod that is scheduled in a batch is charged for the whole batch.
+    latencies_ns: list[int] = field(default_factory=list)
+    digest: str = ""  # a hash of the node of every measured Pod
+    problems: list[str] = field(default_factory=list)  # how the results differ from what the workload expects
+    total_ns: int = 0  # all time while metrics were collected, including creates, watches, queueing, binds and Events
 
     @property
     def pods_per_second(self) -> float:
-        """Measured Pods over the time of the cycles."""
+        """The number of measured Pods divided by the time in scheduling cycles."""
         return self.pod_count / self.duration_ns * 1e9 if self.duration_ns else 0.0
 
     def percentiles(self) -> dict[str, int]:
-        """Latencies in ns: p50, p90, p95, p99, max. Nearest rank."""
+        """Return the p50, p90, p95, p99 and maximum latency in nanoseconds, by the nearest-rank method."""
         ordered = sorted(self.latencies_ns)
         if not ordered:
             return {}
@@ -48,23 +52,26 @@ class Collector:
     def __init__(self, testbed: Testbed, outcome: Outcome, clock_ns: Callable[[], int]) -> None:
         self._testbed, self._outcome, self._clock_ns = testbed, outcome, clock_ns
         self.measured: dict[str, int] = {}
-        self._selects: Selects | None = None
+        self._is_selected: PodPredicate | None = None
         self._is_in_cycle = False
         engine = testbed.scheduler.engine
-        self._time(engine, "decide", lambda pod, _: [pod])
-        self._time(engine, "decide_first", lambda run, decisions: run[: len(decisions)])
-        self._time(engine, "place_run", lambda run, count: run[:count])
+        # Each lambda maps a call's argument and result to the Pods that the call has decided.
+        self._wrap_with_timer(engine, "decide", lambda pod, _: [pod])
+        self._wrap_with_timer(engine, "decide_first", lambda run, decisions: run[: len(decisions)])
+        self._wrap_with_timer(engine, "place_run", lambda run, count: run[:count])
 
-    def _time(self, engine: object, method: str, pods_of: Callable[[Any, Any], Any]) -> None:
+    def _wrap_with_timer(self, engine: object, method: str, pods_of: Callable[[Any, Any], Any]) -> None:
         """Wrap a method of this engine instance with a timer, so that unmeasured schedulers have no overhead."""
         untimed = getattr(engine, method)
 
         def timed(argument: Any, **options: Any) -> Any:
-            if self._selects is None or self._is_in_cycle:
+            if self._is_selected is None or self._is_in_cycle:
                 return untimed(argument, **options)
-            self._is_in_cycle, start_ns = True, self._clock_ns()
+            self._is_in_cycle = True
+            start_ns = self._clock_ns()
             result = untimed(argument, **options)
-            self._is_in_cycle, elapsed_ns = False, self._clock_ns() - start_ns
+            elapsed_ns = self._clock_ns() - start_ns
+            self._is_in_cycle = False
             self._outcome.duration_ns += elapsed_ns
             for pod in pods_of(argument, result):
                 if pod.uid in self.measured:
@@ -73,32 +80,33 @@ class Collector:
 
         setattr(engine, method, timed)
 
-    def start(self, selects: Selects) -> None:
-        """Measure the selected Pods among those that are offered from now on. Raises ValueError if that is being done already."""
-        if self._selects is not None:
+    def start(self, is_selected: PodPredicate) -> None:
+        """Start measuring the Pods that are passed to ``track`` and match ``is_selected``. Raises ValueError if already started."""
+        if self._is_selected is not None:
             raise ValueError("metrics are being collected already; expected stopCollectingMetrics first")
-        self._selects = selects
-        self._count(-1)
+        self._is_selected = is_selected
+        self._add_readings(-1)
 
-    def offer(self, pod: Object) -> None:
-        """Measure a Pod if it is selected."""
-        if self._selects is not None and self._selects(pod):
+    def track(self, pod: Object) -> None:
+        """Add a Pod to the measured Pods, if metrics are being collected and the Pod is selected."""
+        if self._is_selected is not None and self._is_selected(pod):
             self.measured.setdefault(pod["metadata"]["uid"], 0)
 
     def stop(self) -> None:
         """Stop the clocks. Raises ValueError without a ``start``."""
-        if self._selects is None:
+        if self._is_selected is None:
             raise ValueError("no metrics are being collected; expected startCollectingMetrics first")
-        self._selects = None
-        self._count(1)
+        self._is_selected = None
+        self._add_readings(1)
 
-    def _count(self, sign: int) -> None:
+    def _add_readings(self, sign: int) -> None:
+        """Add the clock and the victim count to the totals, with ``sign`` -1 at the start and 1 at the end."""
         self._outcome.total_ns += sign * self._clock_ns()
         self._outcome.victim_count += sign * self._testbed.victim_count
 
     def finish(self) -> None:
-        """Count the measured Pods, without those that were deleted before they had a node."""
-        if self._selects is not None:
+        """Fill in the counts, latencies and digest. Measured Pods that were deleted before they were bound are left out."""
+        if self._is_selected is not None:
             self.stop()
         testbed, outcome = self._testbed, self._outcome
         nodes = {uid: testbed.bound_to.get(uid, "") for uid in self.measured if uid in testbed.bound_to or uid in testbed.pending}

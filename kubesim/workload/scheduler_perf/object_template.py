@@ -1,4 +1,8 @@
-"""A template of a workload: a Go template of one YAML object, with ``.Index``, ``.Count`` and scheduler_perf's arithmetic functions."""
+"""The object templates of scheduler_perf, upstream's scheduler benchmark.
+
+A template is one YAML object, optionally in Go's text/template syntax with ``.Index``, ``.Count`` and scheduler_perf's arithmetic
+functions.
+"""
 
 import json
 import math
@@ -15,7 +19,7 @@ from kubesim.api.problems import refusal
 from kubesim.api.schema import Field, check, definition
 from kubesim.types import Object
 
-SAME_FIELDS = {"resource.k8s.io/v1beta2": "resource.k8s.io/v1"}
+EQUIVALENT_VERSIONS = {"resource.k8s.io/v1beta2": "resource.k8s.io/v1"}  # an older API version -> a served one with the same fields
 ARITHMETIC = {"Add": operator.add, "Subtract": operator.sub, "Multiply": operator.mul, "Divide": operator.truediv}
 
 
@@ -23,6 +27,7 @@ def _compute(operation: Callable[[float, float], float], result: type, *numbers:
     return result(reduce(operation, map(float, numbers)))
 
 
+# The template functions: AddInt, AddFloat, SubtractInt and so on.
 FUNCTIONS: dict[str, Callable[..., Any]] = {
     name + kind.__name__.title(): partial(_compute, each, kind) for name, each in ARITHMETIC.items() for kind in (int, float)
 }
@@ -32,19 +37,19 @@ FUNCTIONS |= {"div": FUNCTIONS["DivideInt"], "mod": FUNCTIONS["Mod"]}  # their n
 
 
 class ObjectTemplate:
-    """The text of a file, or an object that stands in the workload file. Raises ManifestError.
+    """A template from a file, or an object written inline in the workload file. Raises ManifestError if it is invalid.
 
     Args:
-        source: names the template in errors.
-        content: the text or the object.
-        kind: the core kind that it must be, and need not state; "" for any.
+        source: The name of the template in error messages.
+        content: The file's text, or the inline object.
+        kind: The required kind, which is also the default kind; "" allows any.
     """
 
     def __init__(self, source: str, content: str | Object, kind: str = "") -> None:
         self.source, self._kind = source, kind
         self._content: Template | Object
         try:
-            self._content = Template(content, FUNCTIONS) if isinstance(content, str) and "{{" in content else self._checked(content)
+            self._content = Template(content, FUNCTIONS) if isinstance(content, str) and "{{" in content else self._validated(content)
         except TemplateError as error:
             raise refusal(source, str(error)) from None
 
@@ -53,11 +58,11 @@ class ObjectTemplate:
         intern = Interner()
         for index in range(count):
             if isinstance(self._content, Template):
-                yield intern(self._checked(self._text(self._content, {**(params or {}), "Index": index, "Count": count})))
+                yield intern(self._validated(self._render(self._content, {**(params or {}), "Index": index, "Count": count})))
             else:
                 yield self._content
 
-    def _text(self, template: Template, values: Object) -> str:
+    def _render(self, template: Template, values: Object) -> str:
         try:
             text = template.render(values)
         except TemplateError as error:
@@ -66,7 +71,7 @@ class ObjectTemplate:
             raise refusal(self.source, f"prints a value that is not set; expected one of {', '.join(values)}, or more templateParams")
         return text
 
-    def _checked(self, content: str | Object) -> Object:
+    def _validated(self, content: str | Object) -> Object:
         values = (
             [strict(each, self.source).value for each in parse_documents(content, self.source)] if isinstance(content, str) else [content]
         )
@@ -75,12 +80,12 @@ class ObjectTemplate:
         obj = {"apiVersion": "v1", "kind": self._kind, **values[0], "metadata": values[0].get("metadata") or {}}
         if not obj["kind"] or self._kind not in ("", obj["kind"]):
             raise refusal(self.source, f'kind: Invalid value: "{obj["kind"]}": expected {self._kind or "a kind"}')
-        if KINDS.find_gvk(SAME_FIELDS.get(str(obj["apiVersion"]), ""), str(obj["kind"])):
-            obj["apiVersion"] = SAME_FIELDS[obj["apiVersion"]]
+        if KINDS.find_gvk(EQUIVALENT_VERSIONS.get(str(obj["apiVersion"]), ""), str(obj["kind"])):
+            obj["apiVersion"] = EQUIVALENT_VERSIONS[obj["apiVersion"]]
         kind = KINDS.find_gvk(str(obj["apiVersion"]), str(obj["kind"]))
         problems = []
         if kind is not None and check(obj, kind.schema):
-            obj = _respelt(obj, Field("@", ref=kind.schema))
+            obj = _with_schema_case(obj, Field("@", ref=kind.schema))
             problems = [str(problem) for problem in check(obj, kind.schema)]
         if not problems and obj["kind"] == "Pod" and not (obj.get("spec") or {}).get("containers"):
             problems = ["spec.containers: missing; expected at least one container"]
@@ -89,16 +94,16 @@ class ObjectTemplate:
         return obj
 
 
-def _respelt(value: Any, at: Field) -> Any:
-    """A value whose field names are spelt as in the schema, since Go's JSON decoder matches them in any case."""
-    if at.item is not None and isinstance(value, list):
-        return [_respelt(item, at.item) for item in value]
+def _with_schema_case(value: Any, field: Field) -> Any:
+    """Return the value with its field names in the schema's letter case, since Go's JSON decoder ignores case."""
+    if field.item is not None and isinstance(value, list):
+        return [_with_schema_case(item, field.item) for item in value]
     if not isinstance(value, dict):
         return value
-    if at.item is not None:
-        return {key: _respelt(item, at.item) for key, item in value.items()}
-    known = definition(at.ref) if at.ref else None
+    if field.item is not None:
+        return {key: _with_schema_case(item, field.item) for key, item in value.items()}
+    known = definition(field.ref) if field.ref else None
     fields = known.fields if known else {}
     names = {name.lower(): name for name in fields if name not in value}
     renamed = {names.get(str(key).lower(), key): item for key, item in value.items()}
-    return {name: _respelt(item, fields[name]) if name in fields else item for name, item in renamed.items()}
+    return {name: _with_schema_case(item, fields[name]) if name in fields else item for name, item in renamed.items()}

@@ -1,7 +1,7 @@
-"""Run the operations of one workload in virtual time.
+"""Run one workload of scheduler_perf, upstream's scheduler benchmark, by executing its operations in virtual time.
 
 Pods are created at 1,000 per virtual second, about the rate at which kube-scheduler places them. Churn intervals, deletion rates and
-steady-state durations therefore come to the same number of Pods on every machine.
+steady-state durations therefore correspond to the same number of Pods on every machine.
 
 Upstream: test/integration/scheduler_perf/executor.go.
 """
@@ -22,14 +22,16 @@ from kubesim.types import Object
 from kubesim.workload.scheduler_perf import fixtures
 from kubesim.workload.scheduler_perf.cases import Case, Workload, template_parameter
 from kubesim.workload.scheduler_perf.fields import COUNT_MAX, duration
-from kubesim.workload.scheduler_perf.metrics import Collector, Outcome, Selects
+from kubesim.workload.scheduler_perf.metrics import Collector, Outcome, PodPredicate
 from kubesim.workload.scheduler_perf.testbed import Testbed
 
 __all__ = ["FEATURE_GATES", "Outcome", "run"]
 
-POD_INTERVAL_NS, BURST_PODS = MILLISECOND, 250
+POD_INTERVAL_NS = MILLISECOND  # the average virtual time between two Pod creations
+BURST_PODS = 250  # how many Pods are created before virtual time advances
 CHURN_INTERVAL_MILLISECONDS = 500
 GANGS = "GangScheduling"
+# Feature gates that kubesim lacks. They are reported as a possible cause when a workload's results are unexpected.
 NOT_MODELLED = ("DRAExtendedResource", "TopologyAwareWorkloadScheduling", "WorkloadAwarePreemption")
 FEATURE_GATES = (GANGS, "GenericWorkload")  # the others keep the defaults of the modelled release
 
@@ -40,15 +42,15 @@ def run(
     """Run a workload of a case.
 
     Args:
-        case: its operations.
-        workload: their parameters.
-        clock_ns: the clock to measure with.
-        seed: breaks ties among nodes with equal scores.
-        scale: multiplies every count that a parameter gives, and every count of nodes and Pods; at least 1 is left of each.
-        config: of the scheduler. If the case names a configuration file, only ``batch_max`` and ``backlog`` are taken from here.
+        case: The test case, which has the operations.
+        workload: The parameters of the operations.
+        clock_ns: The clock to measure with.
+        seed: Breaks ties among nodes with equal scores.
+        scale: Multiplies every count that a parameter gives, and every count of nodes and Pods. A positive count stays at least 1.
+        config: The scheduler's configuration. If the case names a configuration file, only ``batch_max`` and ``backlog`` are used.
 
     Raises:
-        ValueError: An operation was refused; the message names it.
+        ValueError: An operation failed; the message names it.
     """
     testbed = Testbed(_configured(case, workload, config or SchedulerConfig()), seed)
     return _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
@@ -67,13 +69,15 @@ def _configured(case: Case, workload: Workload, config: SchedulerConfig) -> Sche
 
 
 class _Run:
+    """Executes the operations of one workload, with a handler for each opcode."""
+
     def __init__(self, testbed: Testbed, outcome: Outcome, workload: Workload, clock_ns: Callable[[], int], scale: float) -> None:
         self._testbed, self._outcome, self._workload, self._scale = testbed, outcome, workload, scale
         self._collector = Collector(testbed, outcome, clock_ns)
         self._index = 0  # of the current operation, with createPodSets unrolled
-        self._pods: set[str] = set()  # the uids of those that createPods made
-        self._names: Counter[tuple[str, str]] = Counter()  # how often each fixed name was used in a namespace
-        self._steps: dict[str, Callable[[Object], object]] = {
+        self._created_uids: set[str] = set()  # of the Pods that createPods made
+        self._name_counts: Counter[tuple[str, str]] = Counter()  # (namespace, name) -> how often it has been used
+        self._handlers: dict[str, Callable[[Object], object]] = {
             "createNodes": self._create_nodes,
             "createNamespaces": self._create_namespaces,
             "createPods": self._create_pods,
@@ -90,15 +94,15 @@ class _Run:
             "sleep": lambda operation: testbed.sleep(operation["duration"]),
             "startCollectingMetrics": self._start_collecting,
             "stopCollectingMetrics": lambda _: self._collector.stop(),
-            "startCollectingProfile": lambda _: None,  # of Go's runtime
+            "startCollectingProfile": lambda _: None,  # upstream profiles the Go runtime here
             "stopCollectingProfile": lambda _: None,
         }
 
     def run(self, case: Case) -> Outcome:
         for position, given in enumerate(case.operations):
             try:
-                for operation in self._unrolled(given):
-                    self._steps[operation["opcode"]](operation)
+                for operation in self._expanded(given):
+                    self._handlers[operation["opcode"]](operation)
                     self._testbed.sleep()
                     self._index += 1
             except (ApiError, ValueError) as error:
@@ -107,24 +111,26 @@ class _Run:
         self._verify()
         return self._outcome
 
-    def _unrolled(self, given: Object) -> Iterator[Object]:
+    def _expanded(self, given: Object) -> Iterator[Object]:
         """Substitute the workload's parameters into an operation. createPodSets expands to one createPods per namespace."""
         params = self._workload.params
-        found = given | {
+        resolved = given | {
             name.removesuffix("Param"): params[item.removeprefix("$")] for name, item in given.items() if name.endswith("Param")
         }
         if "durationParam" in given:
-            found["duration"] = duration(found["duration"])
-        found["templateParams"] = {key: template_parameter(item, params) for key, item in given.get("templateParams", {}).items()}
+            resolved["duration"] = duration(resolved["duration"])
+        resolved["templateParams"] = {key: template_parameter(item, params) for key, item in given.get("templateParams", {}).items()}
         is_scaled = "countParam" in given or given["opcode"] in ("createNodes", "createPods")
-        found["count"] = (self._scaled(found["count"]) if is_scaled else found.get("count", 1)) * found.get("countMultiplier", 1)
-        if found["count"] > COUNT_MAX:
-            raise ValueError(f"the count is {found['count']}; expected at most {COUNT_MAX}")
+        resolved["count"] = (self._scaled(resolved["count"]) if is_scaled else resolved.get("count", 1)) * resolved.get(
+            "countMultiplier", 1
+        )
+        if resolved["count"] > COUNT_MAX:
+            raise ValueError(f"the count is {resolved['count']}; expected at most {COUNT_MAX}")
         if given["opcode"] != "createPodSets":
-            yield found
+            yield resolved
             return
-        for index in range(found["count"]):
-            yield from self._unrolled(given["createPodsOp"] | {"namespace": f"{given['namespacePrefix']}-{index}"})
+        for index in range(resolved["count"]):
+            yield from self._expanded(given["createPodsOp"] | {"namespace": f"{given['namespacePrefix']}-{index}"})
 
     def _scaled(self, count: int) -> int:
         return max(1, round(count * self._scale)) if count else 0
@@ -145,24 +151,24 @@ class _Run:
     def _namespace(self, operation: Object) -> str:
         return operation.get("namespace") or f"namespace-{self._index}"
 
-    def _named(self, obj: Object, namespace: str = "") -> Object:
-        """An object whose template has a fixed name keeps it the first time, and gets a number after that."""
+    def _with_unique_name(self, obj: Object, namespace: str = "") -> Object:
+        """Append a number to a name that has been used before. A Node also gets a name if it has none, and its defaults."""
         name = obj["metadata"].get("name")
-        if name and (number := self._next(namespace, f"{obj['kind']}/{name}")):
+        if name and (number := self._next_number(namespace, f"{obj['kind']}/{name}")):
             obj = {**obj, "metadata": {**obj["metadata"], "name": f"{name}-{number}"}}
         if obj["kind"] != "Node":
             return obj
         prefix = obj["metadata"].get("generateName") or "scheduler-perf-"
-        return fixtures.node_of(obj, obj["metadata"].get("name") or f"{prefix}{self._next('', prefix)}")
+        return fixtures.node_of(obj, obj["metadata"].get("name") or f"{prefix}{self._next_number('', prefix)}")
 
-    def _next(self, namespace: str, name: str) -> int:
-        self._names[namespace, name] += 1
-        return self._names[namespace, name] - 1
+    def _next_number(self, namespace: str, name: str) -> int:
+        self._name_counts[namespace, name] += 1
+        return self._name_counts[namespace, name] - 1
 
     def _create_nodes(self, operation: Object) -> None:
         template = operation.get("nodeTemplate", fixtures.DEFAULT_NODE)
         for index, node in enumerate(template.objects(operation["count"], operation["templateParams"])):
-            fixtures.create_node(self._testbed, self._named(node), index, operation)
+            fixtures.create_node(self._testbed, self._with_unique_name(node), index, operation)
 
     def _create_namespaces(self, operation: Object) -> None:
         for index, namespace in enumerate(operation.get("namespaceTemplate", fixtures.DEFAULT_NAMESPACE).objects(operation["count"])):
@@ -176,7 +182,7 @@ class _Run:
                 continue
             created = self._testbed.create(obj, operation.get("namespace", ""))
             if obj["kind"] == "Pod":
-                self._collector.offer(created)
+                self._collector.track(created)
 
     def _update_any(self, operation: Object) -> None:
         namespace = operation.get("namespace", "")
@@ -192,8 +198,12 @@ class _Run:
             raise ValueError(f"namespace {operation['namespace']} has {found} PodGroups; expected {operation['count']}")
 
     def _start_churn(self, operation: Object) -> None:
-        """At each tick, create one object of every template; ``recreate`` alternates ``number`` such ticks with as many that delete."""
-        testbed, namespace, recreates = self._testbed, self._namespace(operation), operation["mode"] == "recreate"
+        """Start creating one object of every template at each tick, for ``number`` ticks.
+
+        In the mode "recreate", the next ``number`` ticks delete those objects, and the cycle repeats.
+        """
+        testbed, namespace = self._testbed, self._namespace(operation)
+        recreates = operation["mode"] == "recreate"
         number = operation.get("number") or (1 if recreates else COUNT_MAX)
         interval_ns = (operation.get("intervalMilliseconds") or operation.get("intervalPods") or CHURN_INTERVAL_MILLISECONDS) * MILLISECOND
         sources = [template.objects(COUNT_MAX) for template in operation["templates"]]
@@ -204,7 +214,7 @@ class _Run:
                 for obj in alive.pop(count % number):
                     testbed.delete(obj)
             else:
-                alive[count % number] = [testbed.create(self._named(next(source), namespace), namespace) for source in sources]
+                alive[count % number] = [testbed.create(self._with_unique_name(next(source), namespace), namespace) for source in sources]
             if count + 1 < (COUNT_MAX if recreates else number):
                 testbed.kernel.after(interval_ns, tick, count + 1)
 
@@ -221,7 +231,10 @@ class _Run:
         end_ns = testbed.kernel.now_ns + operation.get("duration", 0)
         while True:
             pods = {pod["metadata"]["uid"]: pod for pod in self._submit(operation, namespace)}
-            if operation.get("skipWaitToCompletion") or not self._await(pods) or not operation.get("steadyState"):
+            if operation.get("skipWaitToCompletion"):
+                break
+            all_scheduled = self._wait_until_scheduled(pods)
+            if not all_scheduled or not operation.get("steadyState"):
                 break
             for pod in pods.values():
                 testbed.delete(pod)
@@ -233,32 +246,32 @@ class _Run:
     def _submit(self, operation: Object, namespace: str) -> Iterator[Object]:
         testbed, count = self._testbed, operation["count"]
         for index, template in enumerate((operation["podTemplate"] or fixtures.DEFAULT_POD).objects(count, operation["templateParams"])):
-            pod = self._named(template, namespace)
+            pod = self._with_unique_name(template, namespace)
             if operation.get("signatureBatchSize"):
                 pod = fixtures.labelled(pod, {"signature": f"signature-label-{index // operation['signatureBatchSize']}"})
             if "persistentVolumeTemplate" in operation:
-                pod = fixtures.with_volume(testbed, pod, namespace, self._next(namespace, "pvc-"), operation)
+                pod = fixtures.with_volume(testbed, pod, namespace, self._next_number(namespace, "pvc-"), operation)
             pod = testbed.create(pod, namespace)
-            self._pods.add(pod["metadata"]["uid"])
-            self._collector.offer(pod)
+            self._created_uids.add(pod["metadata"]["uid"])
+            self._collector.track(pod)
             yield pod
             if (index + 1) % BURST_PODS == 0 or index + 1 == count:
                 testbed.sleep((index % BURST_PODS + 1) * POD_INTERVAL_NS)
 
-    def _await(self, uids: Collection[str]) -> bool:
+    def _wait_until_scheduled(self, uids: Collection[str]) -> bool:
         """Wait until these Pods are scheduled, and return whether they are. Record a problem if they unexpectedly are not."""
         self._testbed.wait(lambda pod: pod["metadata"]["uid"] in uids)
-        left = [pod for uid, pod in self._testbed.pending.items() if uid in uids]
-        if left and not self._workload.expect:
-            why = (get_condition(left[0], "PodScheduled") or {}).get("message", "no scheduler tried them")
-            self._outcome.problems.append(f"operation {self._index}: {len(left)} Pods stay pending: {why}")
-        return not left
+        still_pending = [pod for uid, pod in self._testbed.pending.items() if uid in uids]
+        if still_pending and not self._workload.expect:
+            reason = (get_condition(still_pending[0], "PodScheduled") or {}).get("message", "no scheduler tried them")
+            self._outcome.problems.append(f"operation {self._index}: {len(still_pending)} Pods stay pending: {reason}")
+        return not still_pending
 
     def _barrier(self, operation: Object) -> None:
         if operation.get("stageRequirement") == "Attempted":  # an attempt takes no virtual time
             return
         selects = _selector(operation.get("namespaces", ()), operation)
-        self._await({uid for uid, pod in self._testbed.pending.items() if uid in self._pods and selects(pod)})
+        self._wait_until_scheduled({uid for uid, pod in self._testbed.pending.items() if uid in self._created_uids and selects(pod)})
 
     def _delete_pods(self, operation: Object) -> None:
         testbed, period_ns = self._testbed, _period_ns(operation.get("deletePodsPerSecond"))
@@ -271,10 +284,10 @@ class _Run:
     def _start_collecting(self, operation: Object) -> None:
         self._collector.start(_selector(operation["namespaces"], operation))
         for pod in self._testbed.pending.values():
-            self._collector.offer(pod)
+            self._collector.track(pod)
 
 
-def _selector(namespaces: Collection[str], operation: Object) -> Selects:
+def _selector(namespaces: Collection[str], operation: Object) -> PodPredicate:
     matches = from_labels(operation.get("labelSelector", {})).matches
     return lambda pod: (not namespaces or pod["metadata"]["namespace"] in namespaces) and matches(pod["metadata"].get("labels") or {})
 

@@ -1,4 +1,8 @@
-"""What scheduler_perf runs on: an apiserver, the scheduler, the controllers that claims need, and no kubelets."""
+"""The control plane that the scheduler benchmark scheduler_perf runs on.
+
+It has an apiserver, the scheduler, the garbage collector, and the controllers for PersistentVolumeClaims and ResourceClaims. As upstream,
+there are no kubelets, so Pods are bound but never run.
+"""
 
 from collections.abc import Callable
 from functools import reduce
@@ -23,21 +27,21 @@ from kubesim.kernel.time import MILLISECOND, MINUTE
 from kubesim.scheduler import Scheduler, SchedulerConfig
 from kubesim.types import Object
 
-# Upstream turns ServiceAccount, TaintNodesByCondition and Priority off. Of the others, these can change a placement.
+# The admission plugins that can change a placement, except ServiceAccount, TaintNodesByCondition and Priority, which upstream disables.
 ADMISSION = ("NamespaceLifecycle", "LimitRanger", "DefaultStorageClass", "RuntimeClass")
 POLL_NS, TIMEOUT_NS = 5 * MILLISECOND, 10 * MINUTE
 
 
 class Testbed:
-    """The components, and a client whose refused requests raise ApiError.
+    """Runs the components in virtual time, and acts as a synchronous API client. A rejected request raises ApiError.
 
     Attributes:
-        pending: the Pods without a node that are not being deleted, by uid.
-        bound_to: the node of every Pod that was ever bound, by uid.
-        victim_count: Pods that were preempted.
+        pending: The Pods that have no node and are not terminating, by uid.
+        bound_to: The node of every Pod that was ever bound, by uid.
+        victim_count: The number of Pods that were preempted.
     """
 
-    __test__ = False  # for pytest
+    __test__ = False  # keeps pytest from collecting this class
 
     def __init__(self, config: SchedulerConfig, seed: int) -> None:
         kernel = self.kernel = Kernel(seed=seed)
@@ -69,7 +73,7 @@ class Testbed:
         if new is None:
             self.victim_count += any(each["type"] == "DisruptionTarget" for each in pod["status"].get("conditions", ()))
         elif metadata.get("deletionGracePeriodSeconds"):
-            self.delete(new)  # in place of a kubelet
+            self.delete(new)  # finish the graceful deletion, as a kubelet would
 
     def call(self, request: Request) -> Any:
         """Send a request and return its response."""
@@ -87,7 +91,7 @@ class Testbed:
         """Create an object, and its namespace if that is new. An object without a name gets a generated one."""
         kind = self._kind(obj)
         obj = reduce(_tainted, self._taint_rules, obj) if kind.kind == "ResourceSlice" else obj
-        metadata = self._placed(obj, namespace)
+        metadata = self._metadata_in_namespace(obj, namespace)
         if not metadata.get("name"):
             metadata.setdefault("generateName", f"{kind.kind.lower()}-")
         if kind.namespaced:
@@ -98,7 +102,7 @@ class Testbed:
         return created
 
     def add_taint_rule(self, rule: Object) -> None:
-        """Stand in for a DeviceTaintRule, which is not served: write its taint into the ResourceSlices, also into later ones."""
+        """Emulate a DeviceTaintRule, which kubesim does not serve, by adding its taint to existing and future ResourceSlices."""
         self._taint_rules.append(rule)
         for each in self.list("resourceslices.resource.k8s.io"):
             self.call(update("resourceslices.resource.k8s.io", _tainted(each, rule)))
@@ -112,7 +116,7 @@ class Testbed:
         """Replace an object or one of its subresources."""
         if not obj["metadata"].get("name"):
             raise ValueError("metadata.name: missing; expected the name of the object to update")
-        self.call(update(self._kind(obj).resource, {**obj, "metadata": self._placed(obj, namespace)}, subresource))
+        self.call(update(self._kind(obj).resource, {**obj, "metadata": self._metadata_in_namespace(obj, namespace)}, subresource))
 
     def delete(self, obj: Object) -> None:
         """Delete a stored object without a grace period; it may be gone already."""
@@ -127,7 +131,7 @@ class Testbed:
             raise ValueError(f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"; kubesim models v1.36, and {hint}')
         return kind
 
-    def _placed(self, obj: Object, namespace: str) -> Object:
+    def _metadata_in_namespace(self, obj: Object, namespace: str) -> Object:
         metadata = dict(obj["metadata"])
         if self._kind(obj).namespaced:
             metadata["namespace"] = namespace or metadata.get("namespace") or "default"
@@ -146,15 +150,15 @@ class Testbed:
 
 
 def _tainted(resource_slice: Object, rule: Object) -> Object:
-    """A ResourceSlice whose devices have the rule's taint if its selector matches them. A rule without a selector matches none."""
+    """Return the ResourceSlice with the rule's taint on each device that its selector matches. Without a selector, none matches."""
     spec, selector = resource_slice["spec"], rule.get("deviceSelector")
     if selector is None or not spec.get("devices"):
         return resource_slice
 
     def tainted(device: Object) -> Object:
-        facts = {"driver": spec["driver"], "pool": spec["pool"]["name"], "device": device["name"]}
-        if not selector.keys() <= facts.keys():
-            raise ValueError(f"spec.deviceSelector: expected only {', '.join(facts)}")
-        return {**device, "taints": [*device.get("taints", ()), rule.get("taint")]} if selector.items() <= facts.items() else device
+        identity = {"driver": spec["driver"], "pool": spec["pool"]["name"], "device": device["name"]}
+        if not selector.keys() <= identity.keys():
+            raise ValueError(f"spec.deviceSelector: expected only {', '.join(identity)}")
+        return {**device, "taints": [*device.get("taints", ()), rule.get("taint")]} if selector.items() <= identity.items() else device
 
     return {**resource_slice, "spec": {**spec, "devices": [tainted(device) for device in spec["devices"]]}}

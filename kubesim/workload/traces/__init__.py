@@ -1,4 +1,4 @@
-"""Traces of jobs: their formats, and the columns that they are read into."""
+"""Read traces: tables of recorded jobs with arrival times, durations and requests. ``reading.read_trace`` is the entry point."""
 
 from functools import partial
 

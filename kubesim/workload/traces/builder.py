@@ -1,6 +1,10 @@
-"""From a table with the fields of ``trace_rows`` to a ``Trace``. Every format ends here.
+"""Validate a table of jobs and convert it to a ``Trace``. This is the last step of reading a trace in any file format.
 
-Dimension key: J rows, first in the order of the file and then those that are kept in order of arrival; P Pods.
+The input is a ``Frame``: a table whose columns are named by the standard fields of ``rows.POD_FIELDS``, such as "arrival" and "cpu".
+Each row is a job. The field "instances" is its number of Pods, with requests per Pod. The alternative field "nodes" is also its number
+of Pods, but the requests are then totals, which are split over the Pods.
+
+Dimension key: J jobs (in file order at first, and in order of arrival after the selection), P Pods, R resources.
 """
 
 from collections.abc import Collection
@@ -13,12 +17,12 @@ from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
-from kubesim.workload.traces.accounting import Tally, Work, added
+from kubesim.workload.traces.accounting import Work, WorkTotals, add_totals
 from kubesim.workload.traces.csv_rows import Warn
-from kubesim.workload.traces.options import MACHINE, Reading
+from kubesim.workload.traces.options import MACHINE, ReadContext
 from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.frame import Frame, Skipped, combinations
+from kubesim.workload.traces.tables.frame import Frame, SkippedRows, combinations
 from kubesim.workload.traces.tables.values import MISSING, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template, Trace
 
@@ -26,16 +30,20 @@ DAY_NUMBERS = (40_000, 50_000)  # how a spreadsheet stores the dates from 2009 t
 QUANTA = {"cpu": 1000, "memory": 2**20}  # a total is split in whole cores and mebibytes where it can be
 
 
-def build(frame: Frame, reading: Reading, selection: Selection, with_share_resource: bool = True) -> Trace:
-    """Return the trace of a table, without nodes. Raises ValueError with the file, line, column and value."""
-    _resolve_units(frame, reading)
-    written_J = values.times_ns(frame, "arrival")
-    arrival_J, origin_ns = _arrivals(frame, written_J)
-    duration_J, size_J, gang_J = _durations(frame, written_J), *_sizes(frame)
-    _warn_of_gaps(frame, duration_J, reading.warn)
+def build(frame: Frame, context: ReadContext, selection: Selection, with_share_resource: bool = True) -> Trace:
+    """Return the trace of a table, without nodes. Raises ValueError with the file, line, column and value of a bad cell.
+
+    With ``with_share_resource``, a trace that has fractional GPUs also requests all GPUs in thousandths, as ``SHARE_RESOURCE``.
+    """
+    _resolve_units(frame, context)
+    raw_arrival_J = values.times_ns(frame, "arrival")
+    arrival_J, origin_ns = _arrivals(frame, raw_arrival_J)
+    duration_J = _durations(frame, raw_arrival_J)
+    size_J, gang_J = _sizes(frame)
+    _warn_of_gaps(frame, duration_J, context.warn)
     amounts, share_J = _amounts(frame, size_J, with_share_resource)
     template_J, templates = _templates(frame, share_J, duration_J == NEVER)
-    owner_J, owners = frame.cells["owner"].coded if "owner" in frame else (np.zeros(len(frame), np.int64), [""])
+    owner_J, owners = frame.cells["owner"].factorized if "owner" in frame else (np.zeros(len(frame), np.int64), [""])
     distinct_owners = {owner: number for number, owner in enumerate(dict.fromkeys(owners))}
     columns = {
         "size_J": size_J,
@@ -46,18 +54,18 @@ def build(frame: Frame, reading: Reading, selection: Selection, with_share_resou
         "row_J": np.arange(len(frame)) if frame.origins is None else frame.origins,
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
-    wait_J = _recorded_waits(frame, written_J, selection.warm_start)
+    wait_J = _recorded_waits(frame, raw_arrival_J, selection.warm_start)
     times = Times(arrival_J, wait_J, duration_J, _time_limits(frame), np.zeros(len(frame), np.int64))
     work = _work(frame, amounts["cpu"], amounts.get(GPU, 0) * WHOLE + share_J, size_J, duration_J)
-    kept = select(selection, times, size_J, work, origin_ns, frame.source)
-    if (count := int(size_J[kept.jobs].sum())) > PODS_MAX:
+    selected = select(selection, times, size_J, work, origin_ns, frame.source)
+    if (count := int(size_J[selected.jobs].sum())) > PODS_MAX:
         raise ValueError(f"{frame.source}: there are {count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
-    jobs = slice(None) if np.array_equal(kept.jobs, np.arange(len(frame))) else kept.jobs
+    jobs = slice(None) if np.array_equal(selected.jobs, np.arange(len(frame))) else selected.jobs
     requests_RP = [_per_pod(name, each[jobs], size_J[jobs], "nodes" in frame) for name, each in amounts.items()]
-    skipped = [_skipped_tally(each, reading) for each in frame.skipped]
+    skipped = [_skipped_totals(each, context) for each in frame.skipped]
     return Trace.from_columns(
         **{name: column[jobs] for name, column in columns.items()},
-        **kept.times._asdict(),
+        **selected.times._asdict(),
         nodes=[],
         source=frame.source,
         templates=templates,
@@ -65,18 +73,19 @@ def build(frame: Frame, reading: Reading, selection: Selection, with_share_resou
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
         others=frame.others,
-        read=added("", [work.tally(""), *skipped]),
-        left_out=(*skipped, *kept.left_out),
+        read=add_totals("", [work.tally(""), *skipped]),
+        left_out=(*skipped, *selected.left_out),
     )
 
 
-def _resolve_units(frame: Frame, reading: Reading, fields: Collection[str] = ("cpu", "memory", "gpu")) -> None:
+def _resolve_units(frame: Frame, context: ReadContext, fields: Collection[str] = ("cpu", "memory", "gpu")) -> None:
+    """Convert amounts that are fractions of a machine to absolute amounts. Give "start" and "end" the arrival's unit by default."""
     for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):
         if field in fields and field in frame and frame.headers[field][1] == MACHINE:
             fractions = frame.numbers(field)
             frame.require(field, ~(fractions < 0), "0 or more")
             what = f"{frame.headers[field][0]} is a fraction of a machine"
-            size = reading.size(field, frame.source, what) if (fractions > 0).any() else 0
+            size = context.size(field, frame.source, what) if (fractions > 0).any() else 0
             scaled = fractions * size  # rounded down, so that fractions that add up to 1 fit one machine
             frame.set(field, scaled.round(3) if field == "gpu" else np.floor(scaled * (1 + 1e-12)), unit)
     for field in ("start", "end"):  # they are on the same clock as the arrival
@@ -85,7 +94,7 @@ def _resolve_units(frame: Frame, reading: Reading, fields: Collection[str] = ("c
 
 
 def _arrivals(frame: Frame, times_J: Any) -> tuple[Any, int]:
-    """The arrivals since the trace's time 0, and the written time that this is."""
+    """Return the arrivals relative to the trace's time 0, and the time in the file that corresponds to time 0."""
     frame.require("arrival", times_J != MISSING, "the time at which the Pod arrives (remove this row if it holds totals)")
     first_ns = int(times_J.min())
     origin_ns = 0 if 0 <= first_ns <= SPAN_NS_MAX else first_ns
@@ -99,6 +108,7 @@ def _arrivals(frame: Frame, times_J: Any) -> tuple[Any, int]:
 
 
 def _durations(frame: Frame, arrival_J: Any) -> Any:
+    """Return each job's duration, or NEVER. A missing one is the end minus the start, or minus the arrival if there is no start."""
     duration_J, expected = values.times_ns(frame, "duration"), "a run time from 0 to 10 years"
     frame.require("duration", (duration_J == MISSING) | ((duration_J >= 0) & (duration_J <= SPAN_NS_MAX)), expected)
     if "end" in frame and (duration_J == MISSING).any():
@@ -117,7 +127,7 @@ def _time_limits(frame: Frame) -> Any:
 
 
 def _sizes(frame: Frame) -> tuple[Any, Any]:
-    """The number of Pods of each job, and whether they are a gang."""
+    """Return the number of Pods of each job, and whether they are a gang, which must start together."""
     if "nodes" in frame and "instances" in frame:
         titles = " and ".join(repr(frame.headers[field][0]) for field in ("instances", "nodes"))
         raise ValueError(f"{frame.source}: columns {titles} both give the number of Pods; expected one")
@@ -127,14 +137,14 @@ def _sizes(frame: Frame) -> tuple[Any, Any]:
 
 
 def _warn_of_gaps(frame: Frame, duration_J: Any, warn: Warn) -> None:
-    frame.note(duration_J == NEVER, "no duration, so the Pod never finishes", warn)
+    frame.warn_about_rows(duration_J == NEVER, "no duration, so the Pod never finishes", warn)
     for field in ("cpu", "memory"):
         if field in frame:
-            frame.note(values.is_empty(frame, field), f"no {field}, so the Pod requests none", warn)
+            frame.warn_about_rows(values.is_empty(frame, field), f"no {field}, so the Pod requests none", warn)
 
 
 def _amounts(frame: Frame, size_J: Any, with_share_resource: bool) -> tuple[dict[str, Any], Any]:
-    """The requests by resource, and each job's share of a GPU."""
+    """Return each job's requests by resource, and the fraction of one GPU that it requests, in thousandths."""
     gpus_max = trace_rows.GPUS_MAX * (int(size_J.max()) if "nodes" in frame else 1)
     milli_J = frame.convert(["gpu", "gpu_milli"], lambda row: trace_rows.gpu_milli(row, gpus_max), np.int64)
     share_J = milli_J % WHOLE
@@ -147,6 +157,7 @@ def _amounts(frame: Frame, size_J: Any, with_share_resource: bool) -> tuple[dict
 
 
 def _templates(frame: Frame, share_J: Any, is_endless_J: Any) -> tuple[Any, list[Template]]:
+    """Return each job's index in the list of distinct Pod templates, and that list."""
     base_J, bases = frame.distinct(trace_rows.TEMPLATE_FIELDS, trace_rows.pod_template)
     template_J, firsts = combinations([base_J, share_J, is_endless_J], len(frame))
     templates = []
@@ -158,12 +169,14 @@ def _templates(frame: Frame, share_J: Any, is_endless_J: Any) -> tuple[Any, list
 
 
 def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) -> Any:
+    """Return each job's name, or its row number if there are no names. Raises ValueError if names of jobs or of their Pods collide."""
     if "name" not in frame:
         return np.arange(1, len(frame) + 1)
     names = values.names(frame, "name")
+    # The Pods of a job "a" are named "a.0", "a.1" and so on, which may collide with the name of another job.
     has_suffixes = size_J.max() > 1 and "." in "".join(names)
     if has_suffixes or len(set(names)) < len(names):
-        _tell_apart(frame, names)
+        _disambiguate_names(frame, names)
         rows: dict[tuple[str, str], int] = {}
         keys = [(namespaces[template], name) for template, name in zip(template_J.tolist(), names)]
         for row, key in enumerate(keys):
@@ -176,17 +189,17 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
     return np.array(names, bytes)
 
 
-def _tell_apart(frame: Frame, names: list[str]) -> None:
-    """Different names in another script can leave the same digits or Latin letters; the later ones get their row's number."""
-    written: dict[str, str] = {}
+def _disambiguate_names(frame: Frame, names: list[str]) -> None:
+    """Append the row number to a name that equals an earlier one only because non-ASCII characters were removed."""
+    original_by_name: dict[str, str] = {}
     for row, (name, text) in enumerate(zip(names, frame.cells["name"].texts())):
-        first = written.setdefault(name, text)
+        first = original_by_name.setdefault(name, text)
         if first != text and not (first.isascii() and text.isascii()):
             names[row] = f"{name:.50}-{row + 1}"
 
 
 def _recorded_waits(frame: Frame, arrival_J: Any, is_needed: bool) -> Any:
-    """How long each job waited in the real cluster; 0 if the table does not tell. A bad cell matters only if they are needed."""
+    """Return how long each job waited in the real cluster, or 0 if that is unknown. A bad cell raises only if ``is_needed``."""
     try:
         if "recorded_wait" in frame or "start" not in frame:
             return np.clip(values.times_ns(frame, "recorded_wait"), 0, SPAN_NS_MAX)
@@ -202,13 +215,13 @@ def _work(frame: Frame, millicores_J: Any, gpu_milli_J: Any, size_J: Any, durati
     return Work(millicores_J * count_J, gpu_milli_J * count_J, duration_J)
 
 
-def _skipped_tally(skipped: Skipped, reading: Reading) -> Tally:
-    """A format has left these rows out, often for a missing cell. Their hours are those that the other cells tell."""
+def _skipped_totals(skipped: SkippedRows, context: ReadContext) -> WorkTotals:
+    """Estimate the work in rows that the format's reader left out, from the cells that they do have."""
     frame = skipped.frame
     if frame is None:
-        return Tally(skipped.reason, skipped.rows, 0.0, 0.0)
+        return WorkTotals(skipped.reason, skipped.rows, 0.0, 0.0)
     try:
-        _resolve_units(frame, replace(reading, warn=lambda _: None), ("cpu", "gpu"))
+        _resolve_units(frame, replace(context, warn=lambda _: None), ("cpu", "gpu"))
         seconds = values.seconds(frame, "duration")
         if "duration" not in frame:
             seconds = values.seconds(frame, "end") - values.seconds(frame, "start" if "start" in frame else "arrival")
@@ -216,11 +229,11 @@ def _skipped_tally(skipped: Skipped, reading: Reading) -> Tally:
         gpu_milli_J = np.nan_to_num(frame.numbers("gpu")) * WHOLE
         return _work(frame, values.amounts(frame, "cpu"), gpu_milli_J, size_J, np.nan_to_num(seconds) * SECOND).tally(skipped.reason)
     except ValueError:
-        return Tally(skipped.reason, skipped.rows, None, None)
+        return WorkTotals(skipped.reason, skipped.rows, None, None)
 
 
 def _per_pod(resource: str, amount_J: Any, size_J: Any, is_total: bool) -> Any:
-    """Each Pod's request. A total is split as evenly as it can be, and the first Pods take the rest."""
+    """Return each Pod's request. If ``is_total``, split the job's amount as evenly as possible; the first Pods take the remainder."""
     if not is_total:
         return amount_J if size_J.max() == 1 else np.repeat(amount_J, size_J)
     quantum = WHOLE if resource == SHARE_RESOURCE else QUANTA.get(resource, 1)

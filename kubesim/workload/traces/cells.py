@@ -1,4 +1,7 @@
-"""The cells of a trace: names, times, quantities and labels. Each function raises the row's error for a bad one."""
+"""Parse single cells of a trace's table: names, integers, quantities, times and labels.
+
+Each function reads the cell ``field`` of a ``Row``. For a bad cell, it raises a ValueError that names the file, line and column.
+"""
 
 import re
 import unicodedata
@@ -12,14 +15,14 @@ from kubesim.workload.traces.csv_rows import Row
 TIME_UNITS = {"ns": 1, "us": 1000, "ms": MILLISECOND, "s": SECOND, "sec": SECOND, "m": MINUTE, "min": MINUTE, "h": HOUR, "d": 24 * HOUR}
 AMOUNT_MAX = 10**15
 BARE_BYTES_MIN = 2**20  # a smaller amount of memory without a unit is a mistake
-NOISE = 2e-7  # an amount this close to whole millicores or bytes, relatively, is not rounded up
+NOISE = 2e-7  # the relative error within which an amount is rounded to the nearest millicore or byte, instead of up
 BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
 _WITH_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
 _CLOCK = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
 
 
 def name(row: Row, field: str, default: str) -> str:
-    """Return a cell as an object name: lower case, with a dash for any other character. ``default`` stands in if nothing is left of it."""
+    """Return a cell as a valid object name: lower case, with dashes for invalid characters. Return ``default`` if nothing is left."""
     if field not in row.headers:
         return default
     text = unicodedata.normalize("NFKD", row.cells.get(field, "")).encode("ascii", "ignore").decode().lower()
@@ -39,8 +42,8 @@ def integer(row: Row, field: str, low: int, high: int, default: int = 0) -> int:
     return round(value)
 
 
-def _measure(row: Row, field: str) -> tuple[Decimal | None, str]:
-    """The number of a cell and its unit, which defaults to the column's."""
+def _number_and_unit(row: Row, field: str) -> tuple[Decimal | None, str]:
+    """Return a cell's number, or None if it is not one, and its unit. The unit defaults to that of the column."""
     parts = _WITH_UNIT.fullmatch(row.cells[field])
     if parts is None:
         return None, ""
@@ -54,7 +57,7 @@ def amount(row: Row, field: str) -> str:
     """Return a cell as a Kubernetes quantity; an empty one is "0"."""
     if field not in row.cells:
         return "0"
-    value, unit = _measure(row, field)
+    value, unit = _number_and_unit(row, field)
     text = "" if value is None else f"{value.normalize():f}{BYTE_UNITS.get(unit.lower(), unit)}"
     if not quantity.is_quantity(text) or quantity.value(text) > AMOUNT_MAX or (field == "cpu" and unit not in ("", "m")):
         raise row.error(field, f"a number, or a quantity such as {'4Gi' if field == 'memory' else '500m'}")
@@ -67,7 +70,7 @@ def amount(row: Row, field: str) -> str:
 
 
 def flag(row: Row, field: str, default: bool) -> bool:
-    """Return a cell that says yes or no."""
+    """Return a cell as a boolean."""
     text = row.cells.get(field, str(default)).lower()
     if text not in ("true", "yes", "1", "1.0", "false", "no", "0", "0.0"):
         raise row.error(field, "true or false")
@@ -79,7 +82,7 @@ def time_ns(row: Row, field: str) -> int | None:
     text = row.cells.get(field)
     if text is None:
         return None
-    value, unit = _measure(row, field)
+    value, unit = _number_and_unit(row, field)
     if value is not None and (unit or "s") in TIME_UNITS:
         return round(value * TIME_UNITS[unit or "s"])
     if clock := _CLOCK.fullmatch(text):

@@ -1,6 +1,7 @@
-"""One row of a table, and its numbers as people and spreadsheets write them: with decimal commas and thousands separators.
+"""``Row``: one row of a trace's table, which parses its numbers and formats errors with the file and line.
 
-What is ambiguous is refused with its line, never guessed.
+Numbers may have decimal commas and thousands separators, as spreadsheets write them. An ambiguous number is rejected, never guessed.
+A *field* is kubesim's standard name for a column, such as "arrival", whatever the header in the file is.
 """
 
 import re
@@ -13,15 +14,16 @@ from typing import Any, NamedTuple
 Source = str | Path | Iterable[Mapping[str, Any]] | Mapping[str, Any]  # a file, rows by column name, columns by name, or a DataFrame
 Warn = Callable[[str], object]
 ROWS_MAX = 20_000_000
+# The lower-case texts that count as an empty cell.
 EMPTY = frozenset(("", "-", "–", "—", "na", "n/a", "nan", "nat", "<na>", "null", "none"))
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d{0,30}|\.\d{1,30})([eE][-+]?\d{1,2})?")
 _GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}([.,' \xa0\u202f’])\d{3}(\1\d{3})*((?!\1)[.,]\d+)?")
-_AMBIGUOUS = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")
+_AMBIGUOUS = re.compile(r"[-+]?[1-9]\d{0,2}[.,]\d{3}")  # such as 1,234: the mark may be a decimal mark or a thousands separator
 _FRACTION = re.compile(r"[-+]?\d+([.,])\d+")
 
 
 class Column(NamedTuple):
-    """What a header means: the field that it fills, the unit of a bare number in it, and a factor for that number."""
+    """How to read a column: the field that it fills, the unit of a bare number in it, and a factor to multiply that number by."""
 
     field: str
     unit: str = ""
@@ -32,11 +34,11 @@ class Column(NamedTuple):
 class Row:
     """The non-empty cells of a row, by field."""
 
-    place: str
+    place: str  # "file:line", for messages
     cells: dict[str, str]
     headers: Mapping[str, tuple[str, str]]  # field -> (the header as written, its unit)
     decimal_mark: str  # "" when the file does not show which it uses
-    point_may_group: bool
+    point_may_group: bool  # whether "." may be a thousands separator, as in files that are separated by semicolons
 
     def error(self, field: str, expected: str) -> ValueError:
         """Return the error for a bad cell."""
@@ -44,7 +46,7 @@ class Row:
         return ValueError(f"{self.place}: {header}: {self.cells.get(field, '')!r:.80}; expected {expected}")
 
     def number(self, field: str, text: str | None = None) -> Decimal | None:
-        """Return the number in a cell (or in ``text``, a part of it), or None if it holds something else."""
+        """Return the number in a cell (or in ``text``, a part of it), or None if it is not a number. Raises ValueError if ambiguous."""
         text = (self.cells.get(field, "") if text is None else text).replace("−", "-")
         if _AMBIGUOUS.fullmatch(text):
             mark = text[-4]
@@ -58,7 +60,7 @@ class Row:
 
 
 def decimal_mark(cells: Iterable[str]) -> str:
-    """Return the decimal mark that the unambiguous numbers of a file agree on."""
+    """Return the decimal mark that the unambiguous numbers among ``cells`` agree on, or "" if there are none or they disagree."""
     marks = set()
     for cell in cells:
         if _AMBIGUOUS.fullmatch(cell):

@@ -1,4 +1,7 @@
-"""Find the files of a trace in a folder, and tell a trace from a manifest."""
+"""Find the files of a trace (a table of jobs, and optionally one of nodes) in a folder, and distinguish traces from manifests.
+
+Files are recognised by their *stem*: the lower-case name without table and compression suffixes.
+"""
 
 import re
 from collections.abc import Sequence
@@ -8,10 +11,13 @@ from kubesim import compression
 from kubesim.workload.traces.formats import FORMATS, plain
 from kubesim.workload.traces.tables.content import parquet_files, parts
 
-PACKED = r"(\.(gz|bz2|xz|zst|zip|tar|tgz))*"
-_TABLE = re.compile(rf"(?i).*\.(csv|tsv|swf|sacct|parquet|sqlite|sqlite3|db){PACKED}")
-_SUFFIXES = re.compile(rf"(?i)(\.(csv|tsv|swf|sacct|parquet|sqlite|json|txt))?{PACKED}$")
-_MARKS = re.compile(rb'(?m)"(subtime|nb_res|submitted_time)"\s*:|^;\s*Max(Procs|Nodes|Jobs):|\A(?i:.*\b(jobid|jobidraw|submit)\|)')
+ARCHIVE_SUFFIXES = r"(\.(gz|bz2|xz|zst|zip|tar|tgz))*"
+_TABLE = re.compile(rf"(?i).*\.(csv|tsv|swf|sacct|parquet|sqlite|sqlite3|db){ARCHIVE_SUFFIXES}")
+_SUFFIXES = re.compile(rf"(?i)(\.(csv|tsv|swf|sacct|parquet|sqlite|json|txt))?{ARCHIVE_SUFFIXES}$")
+# Text near the start of a file that identifies the formats of Batsim and Philly, the Standard Workload Format, or Slurm's sacct.
+_TRACE_SIGNATURES = re.compile(
+    rb'(?m)"(subtime|nb_res|submitted_time)"\s*:|^;\s*Max(Procs|Nodes|Jobs):|\A(?i:.*\b(jobid|jobidraw|submit)\|)'
+)
 SNIFFED_BYTES = 1 << 16
 POD_FILES = [*plain.FILES, *(stem for each in FORMATS.values() for stem in each.FILES)]
 NODE_FILES = [*plain.NODE_FILES, *(stem for each in FORMATS.values() for stem in getattr(each, "NODE_FILES", ()))]
@@ -45,7 +51,7 @@ def _is_trace_file(path: Path) -> bool:
             head = next(compression.chunks(file), b"")[:SNIFFED_BYTES]
     except (OSError, compression.Unreadable):
         return False
-    return _MARKS.search(head) is not None and b'"apiVersion"' not in head
+    return _TRACE_SIGNATURES.search(head) is not None and b'"apiVersion"' not in head
 
 
 def _entries(folder: Path) -> list[Path]:
@@ -61,7 +67,10 @@ def _candidates(folder: Path) -> list[Path]:
 
 
 def find(folder: Path, stems: Sequence[str]) -> Path | None:
-    """Return the file with the first of these names that the folder has. A folder of that name stands for its parts or only file."""
+    """Return the entry of ``folder`` that has the first matching stem, or None.
+
+    If the entry is a folder, return it if it contains a table in several parts, and otherwise return its only file.
+    """
     entries = [each for each in _entries(folder) if each.suffix != ".json" or _is_trace_file(each)]
     found = next((each for stem in stems for each in entries if _stem(each) == stem), None)
     if found is None or not found.is_dir() or len(parts(found)) > 1 or parquet_files(found):
@@ -72,7 +81,10 @@ def find(folder: Path, stems: Sequence[str]) -> Path | None:
 
 
 def pod_file(folder: Path) -> Path:
-    """Return the jobs of a folder: the file with a known name, or else its parts or only table. Raises ValueError."""
+    """Return the path of the table of jobs in a folder. Raises ValueError if there is not exactly one.
+
+    That is the file with a known stem, the folder itself if it contains a table in several parts, or else its only table of jobs.
+    """
     if parquet_files(folder):
         return folder
     if found := find(folder, POD_FILES):

@@ -1,4 +1,8 @@
-"""How to read a trace: a column mapping, the size of a machine, a time window and a load factor."""
+"""Parse the user's options for reading a trace of jobs, and pass them to the format readers as a ``ReadContext``.
+
+The options are a column mapping (which header supplies which standard field, such as "arrival"), the size of a machine (for traces
+whose requests are fractions of one), a time window, and a load factor.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -14,12 +18,13 @@ from kubesim.workload.nodes import from_count
 from kubesim.workload.traces import cells
 from kubesim.workload.traces.csv_rows import Column, Row, Warn
 from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
-from kubesim.workload.traces.tables.headers import Mapped
+from kubesim.workload.traces.tables.headers import ColumnMapping
 from kubesim.workload.traces.trace import memory_text
 
 MACHINE = "machine"  # the unit of an amount that is a fraction of a machine
 Pairs = Mapping[str, Any] | Iterable[str] | str  # a dict, or KEY=VALUE texts
-Target = Callable[[], Sequence[Object]] | int | None  # the nodes to run on; a number means the trace's own, or else default nodes
+# The nodes that the trace will run on: a function that returns them, a count of the trace's nodes or of default nodes, or None.
+Target = Callable[[], Sequence[Object]] | int | None
 _UNIT = re.compile(r"([\d.]+(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
 _UNITS = {
     **dict.fromkeys(TIME_FIELDS, (*cells.TIME_UNITS,)),
@@ -38,9 +43,10 @@ def _pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]:
     return [(key.strip(), value.strip()) for key, _, value in (text.partition("=") for text in texts if text)]
 
 
-def read_mapping(columns: Pairs) -> tuple[Mapped, bool | None]:
-    """Return what ``FIELD=HEADER[:UNIT]`` and ``ignore=HEADER`` say, and the value of ``gang=true`` or ``gang=false``."""
-    mapped, ignored, gang = [], [], None
+def read_mapping(columns: Pairs) -> tuple[ColumnMapping, bool | None]:
+    """Parse ``FIELD=HEADER[:UNIT]`` and ``ignore=HEADER`` pairs. Also return the value of ``gang=true|false``, or None."""
+    mapping, ignored = [], []
+    gang = None
     for name, value in _pairs(columns, "a column mapping", "arrival=submitted:ms"):
         text = str(value)
         if name == "ignore":
@@ -49,14 +55,16 @@ def read_mapping(columns: Pairs) -> tuple[Mapped, bool | None]:
             gang = text.lower() == "true"
         elif name in POD_FIELDS or "/" in name:
             title, _, unit = text.rpartition(":") if ":" in text else (text, "", "")
-            mapped.append((title, _column(name, unit)))
+            mapping.append((title, _column(name, unit)))
         else:
             raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
-    return Mapped(mapped, ignored), gang
+    return ColumnMapping(mapping, ignored), gang
 
 
 def _column(name: str, text: str) -> Column:
-    units, parts = _UNITS.get(name, ()), _UNIT.fullmatch(text)
+    """Parse the ``UNIT`` of the field ``name``: an optional factor and an optional unit, such as ``0.01``, ``ms`` or ``%``."""
+    units = _UNITS.get(name, ())
+    parts = _UNIT.fullmatch(text)
     if parts is not None and (parts[1] or "1").count(".") <= 1 and parts[1] != ".":
         factor, unit = float(parts[1] or 1), parts[2]
         if unit == "%" and MACHINE in units:
@@ -96,40 +104,43 @@ def read_window(window: str | Sequence[Any]) -> tuple[int | None, int | None]:
 
 
 def check_load(load: Any) -> None:
-    """Raise ValueError unless ``load`` is a factor."""
+    """Raise ValueError unless ``load`` is a positive, finite number."""
     if isinstance(load, bool) or not isinstance(load, int | float) or not isfinite(load) or load <= 0:
         raise ValueError(f"load is {load!r}; expected a number above 0, such as 2 for arrivals that are twice as dense")
 
 
 @dataclass
-class Reading:
-    """What a format may ask for while it reads."""
+class ReadContext:
+    """The user's options and the warning callback, as a format's reader receives them."""
 
     warn: Warn
-    mapped: Mapped = field(default_factory=Mapped)
-    machine: Mapping[str, int] = field(default_factory=dict)
+    mapping: ColumnMapping = field(default_factory=ColumnMapping)
+    machine: Mapping[str, int] = field(default_factory=dict)  # the result of ``read_machine``
     target: Target = None
-    needs_times: bool = True
+    needs_times: bool = True  # if False, the table may lack arrivals and durations
 
     @property
     def needs_nodes(self) -> bool:
-        """Whether the trace will run on its own nodes, if it has any."""
+        """Whether the reader should return the nodes that the trace describes, because the user has given no others."""
         return not callable(self.target)
 
     def sizes(self, resource: str) -> list[int]:
-        """Return the distinct amounts of cpu, memory or gpu that a machine may have, ascending; none if nothing tells."""
+        """Return the amount of cpu, memory or gpu in ``machine``, or else the distinct amounts of the target nodes, ascending."""
         if resource in self.machine:
             return [self.machine[resource]]
         nodes = self.target() if callable(self.target) else from_count(0 if self.target is None else 1)
         statuses = {id(node["status"]): node["status"] for node in nodes}.values()
         return sorted({amounts_of(status.get("allocatable")).get(GPU if resource == "gpu" else resource, 0) for status in statuses} - {0})
 
-    def size(self, resource: str, place: str, what: str) -> int:
-        """Return the amount that a machine has: as given, or else that of the nodes if they all agree. Raises ValueError."""
+    def size(self, resource: str, where: str, what: str) -> int:
+        """Return the single amount that a machine has. Raises ValueError if it is unknown, or if the target nodes differ.
+
+        ``where`` and ``what`` go into messages: they are the file, and the reason why the size is needed.
+        """
         if len(sizes := self.sizes(resource)) != 1:
             example = {"cpu": "cpu=64", "memory": "memory=256Gi", "gpu": "gpu=8"}[resource]
-            raise ValueError(f"{place}: {what}; expected its size, such as --machine {example} (machine= in Python), or nodes of one size")
+            raise ValueError(f"{where}: {what}; expected its size, such as --machine {example} (machine= in Python), or nodes of one size")
         if resource not in self.machine:
             text = {"cpu": quantity.from_milli, "memory": memory_text, "gpu": str}[resource](sizes[0])  # type: ignore[operator]
-            self.warn(f"{place}: {what}; taking the nodes' {resource} of {text} as its size (set another with --machine)")
+            self.warn(f"{where}: {what}; taking the nodes' {resource} of {text} as its size (set another with --machine)")
         return sizes[0]

@@ -1,4 +1,8 @@
-"""Read traces and their nodes. docs/reference/trace-formats.md describes the formats."""
+"""The entry points for reading a trace (a table of recorded jobs) and its nodes.
+
+``read_trace`` loads the file, detects its format, lets that format's module parse it into a table with standard fields, and builds a
+``Trace`` from the table. docs/reference/trace-formats.md describes the formats.
+"""
 
 import heapq
 import warnings
@@ -19,12 +23,12 @@ from kubesim.workload.traces.builder import build
 from kubesim.workload.traces.csv_rows import Source, Warn
 from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
-from kubesim.workload.traces.nodes import frame_nodes
-from kubesim.workload.traces.options import Pairs, Reading, Target, check_load, read_machine, read_mapping, read_window
+from kubesim.workload.traces.nodes import nodes_from_frame
+from kubesim.workload.traces.options import Pairs, ReadContext, Target, check_load, read_machine, read_mapping, read_window
 from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import refuse_sums, to_frame
+from kubesim.workload.traces.tables.headers import reject_totals_row, to_frame
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Stay, Trace, TracePod
 
 __all__ = [
@@ -64,16 +68,16 @@ def read_trace(
 
     Args:
         pods: A file or folder in a known format, a DataFrame, dicts by column name, arrays by column name, or a ``Trace``.
-        nodes: A table of nodes; by default those that the trace or its folder tells.
+        nodes: A table of nodes; by default the nodes that the trace or its folder describes.
         warn: Called with a sentence about whatever is ignored or assumed.
         trace_format: One of ``formats.FORMATS``; by default it is recognised.
         columns: The header and unit of each field, as in ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
         machine: For amounts that are fractions of a machine, its size, as in ``{"cpu": 64, "memory": "256Gi"}``.
-        window: Only the jobs that arrive from one time until before another, as "2d..3d" or a pair. Its start becomes time 0.
-        warm_start: The window starts with the jobs that ran or waited at its start, for the rest of their duration.
+        window: Read only the jobs that arrive in this half-open interval: "2d..3d", or a pair of times. Its start becomes time 0.
+        warm_start: Also include the jobs that were running or waiting when the window began, with their remaining duration.
         load: Arrival times are divided by this.
-        limit: Only the jobs that hold the first so many Pods.
-        target: The nodes that the trace is to run on, which stand in for ``machine``: a number, or a function that returns them.
+        limit: Read only the first jobs, until they have at least this many Pods.
+        target: The nodes that the trace will run on, as a number or a function that returns them. Their size is the default ``machine``.
         needs_times: If False, a table may lack arrivals and durations, which are then 0.
 
     Raises:
@@ -87,49 +91,51 @@ def read_trace(
     if warm_start not in (False, True) or (warm_start and window is None):
         raise ValueError(f"warm_start is {warm_start!r}; expected False, or True with a window")
     selection = Selection(None if window is None else read_window(window), limit, warm_start)
-    given = None if nodes is None else read_node_csv(nodes, warn)
+    given_nodes = None if nodes is None else read_node_csv(nodes, warn)
     if isinstance(pods, Trace):
         if trace_format or columns or machine:
             raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
-        trace = _part(pods.refreshed(), selection)
+        trace = _select_jobs(pods.refreshed(), selection)
     else:
-        mapped, gang = read_mapping(columns)
-        reading = Reading(warn, mapped, read_machine(machine), target if given is None else lambda: given, needs_times)
-        trace = _read(pods, trace_format, reading, selection, gang)
+        mapping, gang = read_mapping(columns)
+        context = ReadContext(warn, mapping, read_machine(machine), target if given_nodes is None else lambda: given_nodes, needs_times)
+        trace = _read(pods, trace_format, context, selection, gang)
     if trace.job_count and trace.arrival_ns_J[-1] / load > 10 * SPAN_NS_MAX / 2:
         raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
     trace = trace if load == 1 else trace.scaled(load)
-    return trace if given is None else trace.with_nodes(given)
+    return trace if given_nodes is None else trace.with_nodes(given_nodes)
 
 
-def _part(trace: Trace, selection: Selection) -> Trace:
+def _select_jobs(trace: Trace, selection: Selection) -> Trace:
+    """Apply the window and the limit to a trace that has already been read."""
     if selection == Selection() or not trace.job_count:
         return trace
     if selection.warm_start and trace.objects is not None:
         raise ValueError("warm_start needs a trace that was read from a table, and this one has Pod objects")
     work = trace.work()
-    kept = select(selection, Times(*(getattr(trace, name) for name in Times._fields)), trace.size_J, work, 0, trace.source)
-    accounts = {"read": trace.read or work.tally(""), "left_out": (*trace.left_out, *kept.left_out)}
-    return trace.take(kept.jobs).with_times(**kept.times._asdict(), **accounts)
+    selected = select(selection, Times(*(getattr(trace, name) for name in Times._fields)), trace.size_J, work, 0, trace.source)
+    totals = {"read": trace.read or work.tally(""), "left_out": (*trace.left_out, *selected.left_out)}
+    return trace.take(selected.jobs).with_times(**selected.times._asdict(), **totals)
 
 
-def _read(source: Source, name: str | None, reading: Reading, selection: Selection, gang: bool | None) -> Trace:
+def _read(source: Source, name: str | None, context: ReadContext, selection: Selection, gang: bool | None) -> Trace:
     folder = Path(source).expanduser() if isinstance(source, str | Path) and Path(source).expanduser().is_dir() else None
     content = Content(source if folder is None else trace_folder.pod_file(folder))
-    module = _format(content, name)
-    listed = _folder_nodes(folder, module, reading) if folder is not None and reading.needs_nodes else []
-    if listed:
-        reading.target = lambda: listed
-    frame, nodes, is_pod_per_core = module.read(content, reading)
-    del content
+    module = _format_module(content, name)
+    folder_nodes = _folder_nodes(folder, module, context) if folder is not None and context.needs_nodes else []
+    if folder_nodes:
+        context.target = lambda: folder_nodes
+    frame, nodes, is_pod_per_core = module.read(content, context)
+    del content  # free the file's text before the arrays are built
     if gang is not None:
         frame.set("gang", int(gang))
-    trace = build(frame, reading, selection)
-    trace.nodes, trace.is_pod_per_core = listed or list(nodes), is_pod_per_core
+    trace = build(frame, context, selection)
+    trace.nodes, trace.is_pod_per_core = folder_nodes or list(nodes), is_pod_per_core
     return trace
 
 
-def _format(content: Content, name: str | None) -> Any:
+def _format_module(content: Content, name: str | None) -> Any:
+    """Return the reader module for the format ``name``, or detect the format if it is None."""
     known = ", ".join(FORMATS)
     if name is not None and ALIASES.get(name, name) not in FORMATS:
         raise ValueError(f"the trace format is {name!r}; expected one of {known}")
@@ -142,31 +148,34 @@ def _format(content: Content, name: str | None) -> Any:
     return module
 
 
-def _folder_nodes(folder: Path, module: Any, reading: Reading) -> list[Object]:
+def _folder_nodes(folder: Path, module: Any, context: ReadContext) -> list[Object]:
     if path := trace_folder.find(folder, plain.NODE_FILES):
-        return read_node_csv(path, reading.warn)
+        return read_node_csv(path, context.warn)
     if (path := trace_folder.find(folder, getattr(module, "NODE_FILES", ()))) is None:
         return []
-    nodes: list[Object] = module.read_nodes(Content(path), Reading(reading.warn, machine=reading.machine))
+    nodes: list[Object] = module.read_nodes(Content(path), ReadContext(context.warn, machine=context.machine))
     return nodes
 
 
 def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) -> Trace:
-    """Read openb's files so that each Pod is deleted at its recorded time, even if it still waits. See also ``read_trace``."""
+    """Read the files of Alibaba's openb GPU trace so that each Pod is deleted at its recorded time, even if it is still pending.
+
+    ``read_trace`` instead lets each Pod run for its full duration.
+    """
     layout = trace_rows.PODS._replace(required=(("arrival",), ("end",)))
     frame = to_frame(Content(pods).grid(layout.headers()), layout, warnings.warn)
     frame.keep(np.arange(len(frame))[:limit])
-    come_ns, gone_ns = values.times_ns(frame, "arrival"), values.times_ns(frame, "end")
+    created_ns, deleted_ns = values.times_ns(frame, "arrival"), values.times_ns(frame, "end")
     frame.drop("duration", "end", "instances", "nodes")
-    trace = build(frame, Reading(lambda _: None), Selection(), with_share_resource=False)
-    order = np.argsort(come_ns, kind="stable")
-    trace.arrival_ns_J, trace.gone_ns_P = come_ns[order], np.where(gone_ns == values.MISSING, NEVER, gone_ns)[order]
+    trace = build(frame, ReadContext(lambda _: None), Selection(), with_share_resource=False)
+    order = np.argsort(created_ns, kind="stable")
+    trace.arrival_ns_J, trace.gone_ns_P = created_ns[order], np.where(deleted_ns == values.MISSING, NEVER, deleted_ns)[order]
     trace.read = None  # its jobs have no durations
     return trace.with_nodes(read_node_csv(nodes))
 
 
 def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
-    """Return the Nodes of a table, or of the one in a trace's folder. Raises ValueError with the file, line, column and value."""
+    """Return the Nodes of a table, or of the table of nodes in a trace's folder. Raises ValueError with the location of a bad cell."""
     if isinstance(source, str | Path) and (folder := Path(source).expanduser()).is_dir():
         if (found := trace_folder.find(folder, trace_folder.NODE_FILES)) is None:
             raise ValueError(f"{source}: there is no nodes.csv in this folder; expected one, or the path of a file")
@@ -174,37 +183,40 @@ def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
     content = Content(source)
     for module, header in ((alibaba_spot_2026, "gpu_capacity_num"), (philly, "number of GPUs")):
         if content.has_columns(header):
-            return module.read_nodes(content, Reading(warn))
+            return module.read_nodes(content, ReadContext(warn))
     frame = to_frame(content.grid(trace_rows.NODES.headers()), trace_rows.NODES, warn)
-    refuse_sums(frame)
-    return frame_nodes(frame)
+    reject_totals_row(frame)
+    return nodes_from_frame(frame)
 
 
-def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[Stay]) -> None:
-    """Let the Pods come and go at their times, counted from now; the kernel has to be run. One event is in the agenda at a time."""
+def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[TracePod]) -> None:
+    """Schedule the creation and deletion of each Pod in ``stays`` at its recorded time, counted from now.
+
+    ``send`` gets each API request. The caller must then run the event loop, ``kernel``. Only one timer is pending at a time.
+    """
     start_ns = kernel.now_ns
-    departures: list[tuple[int, int]] = []  # (time, number of the stay)
+    departures: list[tuple[int, int]] = []  # a heap of (deletion time, index in ``stays``)
     arrivals = iter(enumerate(stays))
-    pending = next(arrivals, None)
+    pending = next(arrivals, None)  # the next Pod to create, as (index in ``stays``, TracePod)
 
-    def go() -> None:
+    def send_due() -> None:
         nonlocal pending
         now_ns = kernel.now_ns - start_ns
         while pending is not None and pending[1].come_ns <= now_ns:
-            number, stay = pending
-            send(create("pods", stay.pod["metadata"]["namespace"], stay.pod))
-            if stay.gone_ns is not None:
-                heapq.heappush(departures, (max(stay.gone_ns, stay.come_ns + SECOND), number))
+            number, trace_pod = pending
+            send(create("pods", trace_pod.pod["metadata"]["namespace"], trace_pod.pod))
+            if trace_pod.gone_ns is not None:
+                heapq.heappush(departures, (max(trace_pod.gone_ns, trace_pod.come_ns + SECOND), number))
             pending = next(arrivals, None)
         while departures and departures[0][0] <= now_ns:
             metadata = stays[heapq.heappop(departures)[1]].pod["metadata"]
             send(delete("pods", metadata["namespace"], metadata["name"]))
-        plan()
+        schedule_next()
 
-    def plan() -> None:
+    def schedule_next() -> None:
         times = [pending[1].come_ns] if pending is not None else []
         times += [departures[0][0]] if departures else []
         if times:
-            kernel.at(start_ns + min(times), go)
+            kernel.at(start_ns + min(times), send_due)
 
-    plan()
+    schedule_next()

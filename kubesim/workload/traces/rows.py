@@ -1,11 +1,15 @@
-"""The columns of a trace, and the Pod or Node that a row describes. openb's columns are aliases of the plain ones."""
+"""The standard columns of a table of jobs or nodes, and the conversion of one row to a Pod template or a Node.
+
+A *field* is kubesim's name for a column, such as "arrival". The layouts ``PODS`` and ``NODES`` map the accepted headers to fields,
+including the headers of Alibaba's openb trace. A fallback header is used only if no other column supplies its field.
+"""
 
 from kubesim.api.gpus import GPU, MODEL_LABEL, WHOLE
 from kubesim.types import Object
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION
 from kubesim.workload.traces import cells
 from kubesim.workload.traces.csv_rows import Column, Row
-from kubesim.workload.traces.tables.headers import Layout, named, skipped
+from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers
 from kubesim.workload.traces.trace import IMAGE as IMAGE  # noqa: PLC0414
 from kubesim.workload.traces.trace import Template
 
@@ -16,18 +20,18 @@ TEMPLATE_FIELDS = ("namespace", "labels", "priority", "node_selector", "gpu_mode
 POD_FIELDS = ("name", *TIME_FIELDS, "cpu", "memory", "gpu", "gpu_milli", "instances", "nodes", "gang", "owner", *TEMPLATE_FIELDS)
 
 _COMMON = {
-    **named("cpu", "cpu", "cpus", "cores", "cpu_cores", "cpu_request"),
-    **named("cpu", "cpu_milli", unit="m"),
-    **named("memory", "memory", "mem", "memory_request"),
+    **headers_for("cpu", "cpu", "cpus", "cores", "cpu_cores", "cpu_request"),
+    **headers_for("cpu", "cpu_milli", unit="m"),
+    **headers_for("memory", "memory", "mem", "memory_request"),
     **{f"{name}_{unit}": Column("memory", unit) for name in ("memory", "mem") for unit in ("mib", "gib", "mb", "gb")},
-    **named("memory", "memory_bytes", unit="b"),
-    **named("gpu", "gpu", "gpus", "num_gpu", GPU),
-    **named("gpu_model", "gpu_model", "gpu_spec"),
-    **named("labels"),
+    **headers_for("memory", "memory_bytes", unit="b"),
+    **headers_for("gpu", "gpu", "gpus", "num_gpu", GPU),
+    **headers_for("gpu_model", "gpu_model", "gpu_spec"),
+    **headers_for("labels"),
 }
 _COMMON_FALLBACKS = {
-    **named("cpu", "num_cpu", "num_cpus", "cpu_num", "cpu_count"),
-    **named("gpu", "num_gpus", "gpu_num", "gpu_count", "gpu_request"),
+    **headers_for("cpu", "num_cpu", "num_cpus", "cpu_num", "cpu_count"),
+    **headers_for("gpu", "num_gpus", "gpu_num", "gpu_count", "gpu_request"),
 }
 _TIME_SUFFIXES = {"s": "s", "seconds": "s", "ms": "ms", "us": "us", "ns": "ns", "minutes": "m", "hours": "h", "days": "d"}
 _TIME_HEADERS = {
@@ -38,13 +42,13 @@ _TIME_HEADERS = {
     "time_limit": ("time_limit",),
 }
 POD_COLUMNS = {
-    **named("name", "name", "pod"),
+    **headers_for("name", "name", "pod"),
     **{header: Column(field) for field, headers in _TIME_HEADERS.items() for header in headers},
     **{f"{field}_{suffix}": Column(field, unit) for field in ("arrival", "duration") for suffix, unit in _TIME_SUFFIXES.items()},
     **_COMMON,
     **{field: Column(field) for field in ("namespace", "priority", "node_selector", "gpu_milli", "instances", "gang", "owner")},
-    **named("nodes", "split_over_nodes"),
-    **skipped(("qos", "pod_phase")),
+    **headers_for("nodes", "split_over_nodes"),
+    **ignored_headers(("qos", "pod_phase")),
 }
 POD_FALLBACKS = {
     **{
@@ -54,23 +58,23 @@ POD_FALLBACKS = {
         for suffix, unit in _TIME_SUFFIXES.items()
     },
     **_COMMON_FALLBACKS,
-    **named("instances", "instance_num", "instances_num", "num_instances", "replicas"),
-    **named("owner", "user"),
+    **headers_for("instances", "instance_num", "instances_num", "num_instances", "replicas"),
+    **headers_for("owner", "user"),
 }
-POD_REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "memory", "gpu"))
+POD_REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "memory", "gpu"))  # a table needs one field of each group
 PODS = Layout(POD_COLUMNS, POD_REQUIRED, POD_FALLBACKS)
 NODE_COLUMNS = {
-    **named("name", "name", "node", "sn"),
+    **headers_for("name", "name", "node", "sn"),
     **_COMMON,
-    **named("gpu_model", "gpu_model", "model"),
-    **named("price", "price", "price_per_hour"),
+    **headers_for("gpu_model", "gpu_model", "model"),
+    **headers_for("price", "price", "price_per_hour"),
     **{field: Column(field) for field in ("count", "pods", "zone", "pool")},
 }
-NODES = Layout(NODE_COLUMNS, (("cpu",), ("memory",)), {**_COMMON_FALLBACKS, **named("name", "node_name")}, can_map=False)
+NODES = Layout(NODE_COLUMNS, (("cpu",), ("memory",)), {**_COMMON_FALLBACKS, **headers_for("name", "node_name")}, can_map=False)
 
 
 def gpu_milli(row: Row, gpus_max: int = GPUS_MAX) -> int:
-    """Return the thousandths of a GPU that a Pod's row asks for."""
+    """Return the GPUs that a job's row requests, in thousandths of a GPU."""
     gpus = row.number("gpu") if "gpu" in row.cells else 0
     milli = 0 if gpus is None else round(gpus * WHOLE)
     if gpus is None or not 0 <= gpus <= gpus_max or (milli > WHOLE and milli % WHOLE):
@@ -79,17 +83,17 @@ def gpu_milli(row: Row, gpus_max: int = GPUS_MAX) -> int:
     return share if share and milli <= WHOLE else milli
 
 
-def _extended(row: Row) -> dict[str, int]:
+def _extended_resources(row: Row) -> dict[str, int]:
     return {field: cells.integer(row, field, 0, cells.AMOUNT_MAX) for field in sorted(row.cells) if "/" in field}
 
 
 def pod_template(row: Row) -> Template:
-    """Return what the ``TEMPLATE_FIELDS`` of a row say."""
+    """Return the namespace, labels and partial Pod spec for the ``TEMPLATE_FIELDS`` of a row."""
     namespace = cells.name(row, "namespace", "") if "namespace" in row.cells else "default"
-    return Template(namespace, cells.labels(row, "labels"), {"terminationGracePeriodSeconds": 0, **_placement(row)})
+    return Template(namespace, cells.labels(row, "labels"), {"terminationGracePeriodSeconds": 0, **_scheduling_fields(row)})
 
 
-def _placement(row: Row) -> Object:
+def _scheduling_fields(row: Row) -> Object:
     spec: Object = {}
     if priority := cells.integer(row, "priority", -PRIORITY_MAX, PRIORITY_MAX):
         spec.update(priority=priority, priorityClassName=f"priority-{priority}")
@@ -107,7 +111,7 @@ def node_template(row: Row) -> Object:
     for field in ("cpu", "memory"):
         if field not in row.cells:
             raise row.error(field, f"the node's {field}")
-    counts = {**_extended(row), GPU: cells.integer(row, "gpu", 0, GPUS_MAX), "pods": cells.integer(row, "pods", 1, 100_000, 110)}
+    counts = {**_extended_resources(row), GPU: cells.integer(row, "gpu", 0, GPUS_MAX), "pods": cells.integer(row, "pods", 1, 100_000, 110)}
     capacity = {"cpu": cells.amount(row, "cpu"), "memory": cells.amount(row, "memory"), **{key: str(n) for key, n in counts.items() if n}}
     keys = {"gpu_model": MODEL_LABEL, "zone": "topology.kubernetes.io/zone", "pool": POOL_LABEL}
     labels = {key: cells.label_value(row, field, row.cells[field]) for field, key in keys.items() if field in row.cells}

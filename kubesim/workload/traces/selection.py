@@ -1,6 +1,8 @@
-"""Which jobs of a trace to keep: those of a time window, optionally with the jobs that ran at its start, up to a limit.
+"""Select the jobs of a trace that the options ``window``, ``warm_start`` and ``limit`` of ``read_trace`` keep.
 
-Dimension key: J all jobs, K those that are kept.
+With a *warm start*, the selection also has the jobs that were running or waiting when the window began, with their remaining duration.
+
+Dimension key: J all jobs, K the selected jobs.
 """
 
 from typing import NamedTuple
@@ -9,19 +11,19 @@ import numpy as np
 from numpy.typing import NDArray
 
 from kubesim.kernel.time import DAY, SECOND, format_duration
-from kubesim.workload.traces.accounting import Tally, Work
+from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.tables.values import TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER
 
-SPAN_NS_MAX = 10 * 365 * DAY  # of the arrivals, and of one Pod; a later first arrival is a date
+SPAN_NS_MAX = 10 * 365 * DAY  # the longest span of arrivals and the longest duration; a later first arrival is a Unix timestamp
 Ints = NDArray[np.int64]
 
 
 class Selection(NamedTuple):
-    """It applies before jobs become Pods, so that a part of any trace can be read."""
+    """The options that select jobs. They apply before jobs are expanded to Pods, so that a part of a huge trace can be read."""
 
-    window: tuple[int | None, int | None] | None = None
-    limit: int | None = None  # of Pods
+    window: tuple[int | None, int | None] | None = None  # (from, until) in nanoseconds; None is an open end
+    limit: int | None = None  # stop after the job that reaches this number of Pods
     warm_start: bool = False
 
 
@@ -29,23 +31,24 @@ class Times(NamedTuple):
     """The times of some jobs, under the names that a ``Trace`` has for them."""
 
     arrival_ns_J: Ints
-    recorded_wait_ns_J: Ints
+    recorded_wait_ns_J: Ints  # how long the job waited in the real cluster
     duration_ns_J: Ints
     time_limit_ns_J: Ints
-    done_ns_J: Ints
+    done_ns_J: Ints  # how long the job had already run at a warm start
 
 
-class Kept(NamedTuple):
-    """The jobs in order of arrival, their times from the window's start on, and the rest."""
+class SelectedJobs(NamedTuple):
+    """The indices of the selected jobs, their times relative to the window's start, and the totals of the work that was left out."""
 
     jobs: Ints
     times: Times
-    left_out: list[Tally]
+    left_out: list[WorkTotals]
 
 
-def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_ns: int, source: str) -> Kept:
-    """Return the jobs to keep. ``origin_ns`` is the written time of the trace's time 0. Raises ValueError if none is."""
-    jobs, from_ns = np.argsort(times.arrival_ns_J, kind="stable"), 0
+def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_ns: int, source: str) -> SelectedJobs:
+    """Return the jobs to keep. ``origin_ns`` is the trace's time 0 as written in the file. Raises ValueError if the window is empty."""
+    jobs = np.argsort(times.arrival_ns_J, kind="stable")
+    from_ns = 0
     left_out = []
     if selection.window is not None:
         from_ns, to_ns = _bounds(selection.window, times.arrival_ns_J, origin_ns, source)
@@ -58,18 +61,18 @@ def select(selection: Selection, times: Times, size_J: Ints, work: Work, origin_
         is_within = size_J[jobs].cumsum() - size_J[jobs] < selection.limit
         left_out.append(work.tally("jobs past the limit", jobs[~is_within]))
         jobs = jobs[is_within]
-    kept = Times(*(each[jobs] for each in times))
+    selected_times = Times(*(each[jobs] for each in times))
     left_out = [each for each in left_out if each.rows]
     if selection.warm_start:
-        kept, done_ns_K = _from(kept, from_ns)
+        selected_times, done_ns_K = _remaining_at(selected_times, from_ns)
         if done_ns_K.any():
             done = Work(work.millicores_J[jobs], work.gpu_milli_J[jobs], done_ns_K)
             left_out.append(done.tally("work done before the window")._replace(rows=0))
-    return Kept(jobs, kept._replace(arrival_ns_J=np.maximum(kept.arrival_ns_J - from_ns, 0)), left_out)
+    return SelectedJobs(jobs, selected_times._replace(arrival_ns_J=np.maximum(selected_times.arrival_ns_J - from_ns, 0)), left_out)
 
 
 def _bounds(window: tuple[int | None, int | None], arrival_J: Ints, origin_ns: int, source: str) -> tuple[int, int]:
-    """A window on the trace's clock."""
+    """Return the window relative to the trace's time 0. A bound above ``SPAN_NS_MAX`` is a timestamp, so ``origin_ns`` is subtracted."""
     from_ns, to_ns = (end if end is None or end <= SPAN_NS_MAX else min(end, TIME_NS_MAX) - origin_ns for end in window)
     from_ns, to_ns = max(from_ns or 0, 0), TIME_NS_MAX if to_ns is None else to_ns
     if not ((arrival_J >= from_ns) & (arrival_J < to_ns)).any():
@@ -79,19 +82,19 @@ def _bounds(window: tuple[int | None, int | None], arrival_J: Ints, origin_ns: i
 
 
 def _unfinished(times: Times, jobs: Ints, from_ns: int) -> Ints:
-    """The jobs that had arrived before a time and not ended by then: first those that ran, then those that waited."""
+    """Return the jobs that arrived before ``from_ns`` and had not ended by then: first the running ones, then the waiting ones."""
     start_J = times.arrival_ns_J + times.recorded_wait_ns_J
     limit_J, duration_J = (np.where(each == NEVER, TIME_NS_MAX, each) for each in (times.time_limit_ns_J, times.duration_ns_J))
-    is_open_J = (times.arrival_ns_J < from_ns) & (start_J + np.minimum(limit_J, duration_J) > from_ns)
-    found = jobs[is_open_J[jobs]]
+    is_unfinished_J = (times.arrival_ns_J < from_ns) & (start_J + np.minimum(limit_J, duration_J) > from_ns)
+    found = jobs[is_unfinished_J[jobs]]
     return np.asarray(found[np.argsort(start_J[found] >= from_ns, kind="stable")])
 
 
-def _from(times: Times, from_ns: int) -> tuple[Times, Ints]:
-    """What is left of the jobs at a time, and the part of each duration that is over."""
-    late_K = np.maximum(from_ns - times.arrival_ns_J, 0)
-    done_K = np.maximum(late_K - times.recorded_wait_ns_J, 0)
+def _remaining_at(times: Times, from_ns: int) -> tuple[Times, Ints]:
+    """Return the jobs' times with everything before ``from_ns`` deducted, and how much of each duration had elapsed by then."""
+    age_K = np.maximum(from_ns - times.arrival_ns_J, 0)
+    done_K = np.maximum(age_K - times.recorded_wait_ns_J, 0)
     duration_K, limit_K = (np.where(each == NEVER, NEVER, each - done_K) for each in (times.duration_ns_J, times.time_limit_ns_J))
-    wait_K = np.maximum(times.recorded_wait_ns_J - late_K, 0)
-    left = Times(times.arrival_ns_J, wait_K, duration_K, limit_K, times.done_ns_J + done_K)
-    return left, np.where(duration_K == NEVER, 0, done_K)
+    wait_K = np.maximum(times.recorded_wait_ns_J - age_K, 0)
+    remaining = Times(times.arrival_ns_J, wait_K, duration_K, limit_K, times.done_ns_J + done_K)
+    return remaining, np.where(duration_K == NEVER, 0, done_K)

@@ -1,6 +1,9 @@
-"""``Trace``: jobs with arrival times as numpy columns, and the nodes to run them on.
+"""``Trace``: a recorded workload for ``replay``, with jobs that arrive over time, and optionally the nodes to run them on.
 
-Dimension key: J jobs in order of arrival; P Pods, those of a job adjacent; R resources.
+A job has one or more Pods. The trace stores numpy arrays rather than objects, so that millions of Pods fit in memory, and builds a Pod
+object only on demand. Jobs and Pods are identified by their indices.
+
+Dimension key: J jobs in order of arrival; P Pods, with those of a job adjacent; R resources.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,22 +18,22 @@ from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import CPU, MEMORY, PODS, pod_requests
 from kubesim.kernel.time import format_duration, read_duration
 from kubesim.types import Object
-from kubesim.workload.traces.accounting import Tally, Work
+from kubesim.workload.traces.accounting import Work, WorkTotals
 from kubesim.workload.traces.tables.frame import Frame
 
-NEVER = -1  # a time that does not come
+NEVER = -1  # in an array of times: there is no such time
 IMAGE = "trace:1"
-RUN_FOR = "kubesim.dev/run-for"
-OWNER_ANNOTATION = "kubesim.dev/owner"
+RUN_FOR = "kubesim.dev/run-for"  # the annotation that sets how long a simulated Pod runs
+OWNER_ANNOTATION = "kubesim.dev/owner"  # the user or team that submitted the job
 PODS_MAX = 20_000_000
 SPECS_CACHED = 4096
 
 
 class TracePod(NamedTuple):
-    """One Pod of a trace: when it is created and deleted, in ns since the start. ``gone_ns`` is None for a Pod that is left to finish."""
+    """One Pod object of a trace, with its creation and deletion times in nanoseconds since the start."""
 
-    come_ns: int
-    gone_ns: int | None
+    come_ns: int  # when it is created
+    gone_ns: int | None  # when it is deleted; None if it runs until it finishes
     pod: Object
 
     @property
@@ -44,11 +47,11 @@ class TracePod(NamedTuple):
         return self.gone_ns
 
 
-Stay = TracePod  # its released name
+Stay = TracePod  # the name in earlier releases, after which ``Trace.stays`` is named
 
 
 class Template(NamedTuple):
-    """What many Pods share. ``spec`` has no containers, since requests rarely repeat."""
+    """The parts of a Pod that many Pods share. ``spec`` has no containers, since their requests rarely repeat."""
 
     namespace: str
     labels: dict[str, str]
@@ -57,7 +60,7 @@ class Template(NamedTuple):
 
 @dataclass(init=False, repr=False, eq=False)
 class Trace:
-    """Nodes (perhaps none), and jobs in order of arrival. ``read_trace`` makes one from a table, the constructor from Pod objects.
+    """Jobs in order of arrival, and optionally nodes. ``read_trace`` builds a trace from a table; the constructor takes Pod objects.
 
     The Pods of a job share its arrival, duration and template.
     """
@@ -72,23 +75,24 @@ class Trace:
     duration_ns_J: Any  # NEVER: it does not finish
     time_limit_ns_J: Any  # NEVER: it has none
     size_J: Any  # its number of Pods
-    gang_J: Any  # whether its Pods start all together or not at all
-    template_J: Any
-    owner_J: Any
-    line_J: Any
-    recorded_wait_ns_J: Any  # in the real cluster; 0 if it is not known
-    done_ns_J: Any  # how long it had run at a warm start; its duration is the rest
-    row_J: Any  # in ``others``
-    others: Frame | None  # the columns of the file that say nothing about the Pods
-    read: Tally | None  # all that the file holds; None if there was none
-    left_out: Sequence[Tally]
-    name_J: Any  # strings, ASCII bytes, or the numbers of the default names
-    objects: list[Object] | None  # the Pods as they were given to the constructor
-    is_pod_per_core: bool  # as in SWF; a node must then take as many Pods as it has cores
+    gang_J: Any  # whether it is a gang: its Pods start all together or not at all
+    template_J: Any  # an index into ``templates``
+    owner_J: Any  # an index into ``owners``
+    line_J: Any  # its line in the file
+    recorded_wait_ns_J: Any  # how long it waited in the real cluster; 0 if that is not known
+    done_ns_J: Any  # how long it had run before the selected time window began; its duration is the remainder
+    row_J: Any  # its row in ``others``
+    others: Frame | None  # the file's extra columns, which a batch queue's rank function may read
+    read: WorkTotals | None  # the total work in the file; None if that is not known
+    left_out: Sequence[WorkTotals]  # the work in the file that is not in the trace, by reason
+    name_J: Any  # strings, ASCII bytes, or the numbers N of the default names "pod-N"
+    objects: list[Object] | None  # the Pods as they were given to the constructor; None if the trace was read from a table
+    is_pod_per_core: bool  # each Pod takes one core, so a node must allow as many Pods as it has cores
     gone_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
 
-    def __init__(self, nodes: list[Object], stays: list[Stay]) -> None:
-        vars(self).update(_defaults(len(stays)) | _columns_of(sorted(stays, key=lambda stay: stay[0])), nodes=nodes, stays=stays)
+    def __init__(self, nodes: list[Object], stays: list[TracePod]) -> None:
+        by_arrival = sorted(stays, key=lambda trace_pod: trace_pod[0])  # by index, since ``stays`` may contain ordinary tuples
+        vars(self).update(_defaults(len(stays)) | _columns_of(by_arrival), nodes=nodes, stays=stays)
 
     @classmethod
     def from_columns(cls, **columns: Any) -> Self:
@@ -97,11 +101,11 @@ class Trace:
         vars(trace).update(_defaults(len(columns["size_J"])) | columns)
         return trace
 
-    def _with(self, **changes: Any) -> Self:
+    def _copy_with(self, **changes: Any) -> Self:
         return self.from_columns(**{field.name: getattr(self, field.name) for field in fields(self)} | changes)
 
     def __getstate__(self) -> dict[str, Any]:
-        return vars(self._with())
+        return vars(self._copy_with())  # only the fields, without cached properties
 
     @property
     def job_count(self) -> int:
@@ -142,7 +146,7 @@ class Trace:
         return values_J if self.pod_count == self.job_count else np.repeat(values_J, self.size_J)
 
     def work(self) -> Work:
-        """Return what each job requests in all, and for how long."""
+        """Return each job's total request of CPUs and GPUs, and its duration."""
         amounts = dict(zip(self.resources, self.requests_PR.T))
         gpu_milli_P = np.maximum(amounts.get(GPU, 0) * WHOLE, amounts.get(SHARE_RESOURCE, np.zeros(self.pod_count, np.int64)))
         totals = (np.bincount(self.job_P, each_P, self.job_count) for each_P in (amounts[CPU], gpu_milli_P))
@@ -150,7 +154,7 @@ class Trace:
 
     @property
     def other_columns(self) -> list[str]:
-        """The headers of the file's columns that say nothing about the Pods."""
+        """The headers of the file's extra columns, which ``column`` can return."""
         return [] if self.others is None else list(self.others.cells)
 
     def column(self, header: str) -> Any:
@@ -220,7 +224,7 @@ class Trace:
 
     def with_nodes(self, nodes: list[Object]) -> Self:
         """Return the same jobs with other nodes."""
-        return self._with(nodes=nodes)
+        return self._copy_with(nodes=nodes)
 
     def take(self, jobs: Any, arrival_ns: Any = None, duration_ns: Any = None, names: Sequence[str] | None = None) -> Self:
         """Return the jobs with these indices, which may repeat, and optionally with new arrivals (ascending), durations and names."""
@@ -237,16 +241,18 @@ class Trace:
             changes["name_J"] = np.array(names, object)
         if duration_ns is not None:
             changes["duration_ns_J"] = np.full(len(jobs), duration_ns, np.int64)
+            # Each template becomes two, whose restart policies suit jobs that finish and jobs that do not.
             changes["template_J"] = 2 * changes["template_J"] + (changes["duration_ns_J"] == NEVER)
-            changes["templates"] = [_restarting(each, policy) for each in self.templates for policy in ("Never", "Always")]
-        trace = self._with(**changes)
+            changes["templates"] = [_with_restart_policy(each, policy) for each in self.templates for policy in ("Never", "Always")]
+        trace = self._copy_with(**changes)
         if self.objects is not None:
             trace.objects = [self.objects[pod] for pod in pods.tolist()]
             if names is not None or duration_ns is not None:
-                trace.objects = [trace._revised(job, pod, duration_ns is not None) for job, pod in enumerate(trace.objects)]
+                trace.objects = [trace._updated_pod(job, pod, duration_ns is not None) for job, pod in enumerate(trace.objects)]
         return trace
 
-    def _revised(self, job: int, pod: Object, has_new_duration: bool) -> Object:
+    def _updated_pod(self, job: int, pod: Object, has_new_duration: bool) -> Object:
+        """Return a Pod object with the name of ``job``, and optionally with its duration."""
         pod = {**pod, "metadata": {**pod["metadata"], "name": self.job_name(job)}}
         if has_new_duration:
             duration_ns = int(self.duration_ns_J[job])
@@ -255,13 +261,13 @@ class Trace:
         return pod
 
     def head(self, pod_count: int | None) -> Self:
-        """Return the jobs that hold the first Pods; all of them for None."""
+        """Return a trace of the first jobs, until they have at least ``pod_count`` Pods. Return all jobs if it is None."""
         if pod_count is None or pod_count >= self.pod_count:
             return self
         return self.take(np.flatnonzero(self.first_pod_J < pod_count))
 
     def excerpt(self, jobs: slice) -> Self:
-        """Return consecutive jobs, of which the first arrives at time 0. Raises ValueError if there are none."""
+        """Return a trace of consecutive jobs, shifted so that the first arrives at time 0. Raises ValueError if the slice is empty."""
         if not isinstance(jobs, slice) or jobs.step not in (None, 1) or not (rows := range(self.job_count)[jobs]):
             raise ValueError(f"jobs is {jobs!r}; expected a slice of consecutive jobs among {self.job_count:,}, such as slice(0, 256)")
         trace = self.take(np.arange(rows.start, rows.stop))
@@ -269,7 +275,7 @@ class Trace:
         return trace.with_times(arrival_ns_J=trace.arrival_ns_J - trace.arrival_ns_J[0])
 
     def window(self, from_ns: int, until_ns: int | None) -> Self:
-        """Return the jobs that arrive from one time until before another. The first of these times becomes time 0."""
+        """Return a trace of the jobs that arrive at or after ``from_ns`` and before ``until_ns``. ``from_ns`` becomes time 0."""
         is_inside = (self.arrival_ns_J >= from_ns) & (until_ns is None or self.arrival_ns_J < until_ns)
         trace = self.take(np.flatnonzero(is_inside))
         return trace.with_times(trace.arrival_ns_J - from_ns)
@@ -283,25 +289,25 @@ class Trace:
         gone_ns_P = self.gone_ns_P
         if gone_ns_P is not None:
             gone_ns_P = np.where(gone_ns_P == NEVER, NEVER, gone_ns_P + self._per_pod(arrival_ns_J - self.arrival_ns_J))
-        return self._with(arrival_ns_J=arrival_ns_J, gone_ns_P=gone_ns_P, **others)
+        return self._copy_with(arrival_ns_J=arrival_ns_J, gone_ns_P=gone_ns_P, **others)
 
     @cached_property
-    def stays(self) -> list[Stay]:
+    def stays(self) -> list[TracePod]:
         """Every Pod as an object, with its times. This is slow for a large trace."""
-        return self._stays()
+        return self._build_trace_pods()
 
-    def _stays(self) -> list[Stay]:
+    def _build_trace_pods(self) -> list[TracePod]:
         gone = [NEVER] * self.pod_count if self.gone_ns_P is None else self.gone_ns_P.tolist()
         times = enumerate(zip(self.arrival_ns_P.tolist(), gone))
-        return [Stay(come_ns, None if gone_ns == NEVER else gone_ns, self.pod(pod)) for pod, (come_ns, gone_ns) in times]
+        return [TracePod(come_ns, None if gone_ns == NEVER else gone_ns, self.pod(pod)) for pod, (come_ns, gone_ns) in times]
 
     def refreshed(self) -> "Trace":
-        """Return the trace with the changes that a caller has made to ``stays``."""
-        if "stays" in vars(self) and (self.objects is not None or self.stays != self._with()._stays()):
+        """Return a trace that reflects any changes that the caller has made to the list ``stays``."""
+        if "stays" in vars(self) and (self.objects is not None or self.stays != self._copy_with()._build_trace_pods()):
             return Trace(self.nodes, self.stays)
         return self
 
-    # A trace is also the named tuple (nodes, stays).
+    # For compatibility, a trace also behaves like the named tuple (nodes, stays).
 
     def __len__(self) -> int:
         return 2
@@ -339,27 +345,28 @@ def _defaults(job_count: int) -> dict[str, Any]:
     return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "done_ns_J": zero_J, "row_J": zero_J}
 
 
-def _restarting(template: Template, policy: str) -> Template:
+def _with_restart_policy(template: Template, policy: str) -> Template:
     return template._replace(spec={**template.spec, "restartPolicy": policy})
 
 
-def _columns_of(stays: Sequence[Stay]) -> dict[str, Any]:
-    """The fields of a trace in which each Pod is a job."""
-    pods, count = [stay[2] for stay in stays], len(stays)
+def _columns_of(stays: Sequence[TracePod]) -> dict[str, Any]:
+    """Return the fields of a ``Trace`` in which each of these Pods is a job of its own."""
+    pods = [pod for _, _, pod in stays]
+    count = len(stays)
     requests = [pod_requests(pod["spec"]) for pod in pods]
     resources = (CPU, MEMORY, *sorted({name for each in requests for name in each} - {CPU, MEMORY, PODS}))
     templates = {repr(template): template for template in map(_template_of, pods)}
     numbers = {key: number for number, key in enumerate(templates)}
     annotations = [pod["metadata"].get("annotations") or {} for pod in pods]
     owners, owner_J = np.unique(np.array([each.get(OWNER_ANNOTATION, "") for each in annotations], object), return_inverse=True)
-    gone = [NEVER if stay[1] is None else stay[1] for stay in stays]
+    gone = [NEVER if gone_ns is None else gone_ns for _, gone_ns, _ in stays]
     return {
         "source": "<trace>",
         "templates": list(templates.values()),
         "owners": owners.tolist(),
         "resources": resources,
         "requests_PR": np.array([[each.get(name, 0) for name in resources] for each in requests], np.int64).reshape(count, len(resources)),
-        "arrival_ns_J": np.array([stay[0] for stay in stays], np.int64),
+        "arrival_ns_J": np.array([come_ns for come_ns, _, _ in stays], np.int64),
         "duration_ns_J": np.array([_duration_ns(each.get(RUN_FOR)) for each in annotations], np.int64),
         "time_limit_ns_J": np.full(count, NEVER),
         "size_J": np.ones(count, np.int64),
@@ -381,5 +388,5 @@ def _template_of(pod: Object) -> Template:
 def _duration_ns(run_for: str | None) -> int:
     try:
         return read_duration(run_for or "")
-    except ValueError:  # absent, or a form that only a kubelet's model reads
+    except ValueError:  # absent, or a value such as "never" that only the simulated kubelet understands
         return NEVER

@@ -1,1 +1,1 @@
-"""Batch queues in front of the scheduler: they hold the jobs of a trace back, and release them in order and within quotas."""
+"""Batch queues for trace replays. A queue delays jobs before they reach the scheduler, and releases them in order and within quotas."""

@@ -1,6 +1,9 @@
-"""Build the compiled queue or quota gate of a replay, and attach it to the player.
+"""Build the batch queue of a trace replay from its Cython parts, and attach it to the ``Player``, which submits the trace's jobs.
 
-Dimension key: J jobs, X columns of a job's size.
+A batch queue delays jobs before they reach the scheduler, as Slurm or Kueue do. Its ``Dispatcher`` reacts to arrivals and completions,
+an ``Order`` sorts the waiting jobs, and a ``Strategy`` picks the jobs that start. With quotas but no queue, a ``QuotaGate`` is used.
+
+Dimension key: J jobs, R resources, T Pod templates, X columns of a job's size (see ``_sizes``).
 """
 
 from typing import NamedTuple
@@ -19,71 +22,75 @@ from kubesim.kernel.time import MINUTE
 from kubesim.scheduler import GpuDevices
 from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.batch.jobs import JobColumns
-from kubesim.studies.replay.batch.keys import Keys
-from kubesim.studies.replay.batch.nodes import Nodes
+from kubesim.studies.replay.batch.keys import SortKeys
+from kubesim.studies.replay.batch.nodes import QueueNodes
 from kubesim.studies.replay.batch.options import CONSERVATIVE, BatchQueue
-from kubesim.studies.replay.batch.trials import Trials
+from kubesim.studies.replay.batch.trials import SchedulerTrials
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
 
-PATIENCE_NS = 15 * MINUTE  # for nodes that may still come, before a job that does not fit an idle cluster is given up
-TOTAL_MAX = 2.0**62
-Z_BITS = 9  # of each column
+PATIENCE_NS = 15 * MINUTE  # how long to wait for new nodes before giving up on a job that does not fit an idle cluster
+TOTAL_MAX = 2.0**62  # a job's total request is capped here, to stay within int64
+Z_BITS = 9  # bits per column in a Z-order key
 
 
-class Surroundings(NamedTuple):
-    """What else acts on the nodes of a replay."""
+class NodeInterference(NamedTuple):
+    """Whether injected faults, or Pods that are not part of the trace, affect the nodes of a replay."""
 
     has_faults: bool
     has_other_pods: bool
 
 
 class Timing(NamedTuple):
-    """When a dispatcher acts."""
+    """The delays and options that determine when a ``Dispatcher`` acts."""
 
     latency_ns: int  # until the scheduler sees a write
-    cycle_ns: int  # that the scheduler takes for a Pod
-    interval_ns: int  # between decisions; 0: at each event
-    resume_cost_ns: int
-    patience_ns: int  # before it gives up a job that the scheduler may still place
-    is_ranked: bool  # the order can change while nothing happens
-    shows_first: bool  # the first job that does not fit becomes pending Pods, for an autoscaler
+    cycle_ns: int  # the duration of one scheduling cycle
+    interval_ns: int  # the time between passes over the queue; 0 means a pass at each arrival and completion
+    resume_cost_ns: int  # the run time that each suspension adds to a job
+    patience_ns: int  # how long to wait before giving up on a job that the scheduler may still place
+    is_ranked: bool  # the sort keys are recomputed for each pass, so the order can change as time passes
+    shows_first: bool  # create the Pods of the first job that does not fit, so that a node autoscaler sees them pending
 
 
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
-    """Hold jobs back only for their quota, by priority and then by arrival."""
-    sieve = Sieve(np.zeros((player.trace.job_count, 0), np.int64), 0, quota)
-    rank_J = Keys(BatchQueue(), columns).rank_J
+    """Delay jobs only until they fit their owner's quota. They are released by priority, and then by arrival."""
+    job_filter = Sieve(np.zeros((player.trace.job_count, 0), np.int64), 0, quota)
+    rank_J = SortKeys(BatchQueue(), columns).rank_J
     assert rank_J is not None
-    QuotaGate(player, Index(sieve, rank_J, np.lexsort((rank_J, player.trace.owner_J))))
+    QuotaGate(player, Index(job_filter, rank_J, np.lexsort((rank_J, player.trace.owner_J))))
 
 
 def attach_queue(
-    player: Player, columns: JobColumns, queue: BatchQueue, quota: Quota | None, config: ClusterConfig, others: Surroundings
+    player: Player, columns: JobColumns, queue: BatchQueue, quota: Quota | None, config: ClusterConfig, interference: NodeInterference
 ) -> Dispatcher:
-    """Put a batch queue in front of the scheduler. Raises ValueError."""
+    """Put a batch queue in front of the scheduler. Raises ValueError if the queue suspends jobs and the trace has no durations."""
     if queue.suspend and player.trace.gone_ns_P is not None:
         raise ValueError("suspend needs durations, and the Pods of this trace are deleted at recorded times; read it with read_trace")
-    is_opaque = others.has_other_pods or _has_other_filters(player, config)
-    may_change = any(others) or config.autoscaler is not None
-    nodes = Nodes(player, columns, may_change=may_change, has_other_pods=others.has_other_pods, may_pool=not is_opaque)
-    keys = Keys(queue, columns)
-    trial_J = np.where(is_opaque, TRIAL_ALWAYS, TRIAL_IF_TIGHT * (nodes.is_uneven_J & player.trace.gang_J)).astype(np.uint8)
-    order = _order(queue, keys, _sizes(queue, columns, nodes), nodes.least_JR.shape[1], quota, player.trace.owner_J)
+    # If set, resource amounts alone do not determine whether a job fits, so the queue must dry-run the scheduler (a trial).
+    needs_scheduler = interference.has_other_pods or _has_other_filters(player, config)
+    may_change = any(interference) or config.autoscaler is not None
+    nodes = QueueNodes(player, columns, may_change=may_change, has_other_pods=interference.has_other_pods, may_pool=not needs_scheduler)
+    keys = SortKeys(queue, columns)
+    # Otherwise, only a gang whose Pods have different requests may need a trial.
+    trial_J = np.where(needs_scheduler, TRIAL_ALWAYS, TRIAL_IF_TIGHT * (nodes.is_uneven_J & player.trace.gang_J)).astype(np.uint8)
+    order = _build_order(queue, keys, _sizes(queue, columns, nodes), nodes.least_JR.shape[1], quota, player.trace.owner_J)
     strategy: Strategy
     if queue.suspend:
-        strategy = Reshuffle(nodes.room, order, Trials(player), trial_J, queue.blocking, quota)
+        strategy = Reshuffle(nodes.room, order, SchedulerTrials(player), trial_J, queue.blocking, quota)
     else:
         timeline = nodes.add_timeline() if queue.backfill else None
         reserves_for_all = queue.backfill == CONSERVATIVE
-        strategy = Walk(nodes.room, order, Trials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player))
+        strategy = Walk(
+            nodes.room, order, SchedulerTrials(player), trial_J, queue.blocking, timeline, reserves_for_all, _may_preempt(player)
+        )
     dispatcher = Dispatcher(player, strategy, quota, nodes, _timing(player, queue, config, keys, may_change))
     if may_change:
-        _follow_nodes(player, nodes, dispatcher, config.watch_latency_ns)
+        _watch_nodes(player, nodes, dispatcher, config.watch_latency_ns)
     return dispatcher
 
 
-def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Keys, may_change: bool) -> Timing:
+def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: SortKeys, may_change: bool) -> Timing:
     scheduler = player.scheduler.config
     assert isinstance(queue.interval, int | None) and isinstance(queue.resume_cost, int)
     return Timing(
@@ -97,8 +104,12 @@ def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Keys
     )
 
 
-def _sizes(queue: BatchQueue, columns: JobColumns, nodes: Nodes) -> Ints:
-    """The columns by which a walk rules jobs out; see ``Sieve``. A queue that looks only at its first job needs none."""
+def _sizes(queue: BatchQueue, columns: JobColumns, nodes: QueueNodes) -> Ints:
+    """Return the size of each job, which the ``Sieve`` uses to skip jobs that cannot start.
+
+    The columns are the estimated run time, the requests of the job's smallest Pod and, if there are gangs, those requests times the gang's
+    size. A queue that suspends jobs, or that considers only its first job, needs no columns.
+    """
     if queue.suspend or (queue.blocking and not queue.backfill):
         return np.zeros((len(nodes.least_JR), 0), np.int64)
     parts = [columns.estimate_ns_J[:, None], nodes.least_JR]
@@ -108,16 +119,16 @@ def _sizes(queue: BatchQueue, columns: JobColumns, nodes: Nodes) -> Ints:
     return np.ascontiguousarray(np.hstack(parts))
 
 
-def _order(queue: BatchQueue, keys: Keys, size_JX: Ints, resource_count: int, quota: Quota | None, owner_J: Ints) -> Order:
-    sieve = Sieve(size_JX, resource_count, None if queue.suspend else quota)
-    if keys.rank_J is None or queue.suspend or queue.backfill == CONSERVATIVE:  # these go through all jobs at each decision
-        return Ranking(sieve, keys)
+def _build_order(queue: BatchQueue, keys: SortKeys, size_JX: Ints, resource_count: int, quota: Quota | None, owner_J: Ints) -> Order:
+    job_filter = Sieve(size_JX, resource_count, None if queue.suspend else quota)
+    if keys.rank_J is None or queue.suspend or queue.backfill == CONSERVATIVE:  # these queues visit all jobs in each pass
+        return Ranking(job_filter, keys)
     owners = () if quota is None else (owner_J,)
-    return Index(sieve, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
+    return Index(job_filter, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
 
 
 def _z_order(size_JX: Ints) -> Ints:
-    """A key under which jobs that are close in every column are neighbours: the interleaved bits of their quantiles."""
+    """Return a Z-order (Morton) key, under which jobs of similar size sort together. It interleaves the bits of each column's quantile."""
     varied = [column_J for column_J in size_JX.T[::-1] if (column_J != column_J[0]).any()][: 63 // Z_BITS]
     quantiles = [(np.searchsorted(np.sort(column_J), column_J) << Z_BITS) // len(column_J) for column_J in varied]
     key_J = np.zeros(len(size_JX), np.int64)
@@ -128,13 +139,13 @@ def _z_order(size_JX: Ints) -> Ints:
 
 
 def _has_other_filters(player: Player, config: ClusterConfig) -> bool:
-    """Whether more than amounts, selectors and taints can keep a Pod off a node."""
+    """Return whether anything besides resource amounts, node selectors and taints can keep a Pod off a node."""
     plugins = [plugin for plugin in config.scheduler_plugins if plugin is not GpuDevices]
     has_filters = any(not plugin.extends.isdisjoint(("preFilter", "filter", "reserve")) for plugin in plugins)
-    return has_filters or bool(player.scheduler.config.extenders) or any(map(_reads_other_pods, player.trace.objects or ()))
+    return has_filters or bool(player.scheduler.config.extenders) or any(map(_has_complex_constraints, player.trace.objects or ()))
 
 
-def _reads_other_pods(pod: Object) -> bool:
+def _has_complex_constraints(pod: Object) -> bool:
     spec = pod["spec"]
     has_terms = bool((spec.get("affinity") or {}).keys() - {"nodeAffinity"})
     has_ports = any(container.get("ports") for container in spec.get("containers") or ())
@@ -142,14 +153,15 @@ def _reads_other_pods(pod: Object) -> bool:
 
 
 def _may_preempt(player: Player) -> Bools:
+    """Return whether the Pods of each job may preempt other Pods."""
     is_enabled = any(framework.post_filter for framework in player.engine.frameworks.values())
     may_preempt_T = np.array([is_enabled and each.spec.get("preemptionPolicy") != "Never" for each in player.trace.templates], bool)
     return np.asarray(may_preempt_T[player.trace.template_J])
 
 
-def _follow_nodes(player: Player, nodes: Nodes, dispatcher: Dispatcher, latency_ns: int) -> None:
-    """Decide again once the scheduler has seen a change of the nodes, if it matters to the trace's Pods."""
-    due_ns = -1
+def _watch_nodes(player: Player, nodes: QueueNodes, dispatcher: Dispatcher, latency_ns: int) -> None:
+    """Wake the dispatcher after a change to the nodes that affects the trace's Pods, once the scheduler has seen that change."""
+    due_ns = -1  # the time of the latest scheduled check, or -1
 
     def check() -> None:
         nonlocal due_ns

@@ -1,6 +1,9 @@
-"""What a queue's key functions see of the jobs: one ``Job`` at a time, or ``QueuedJobs`` as arrays.
+"""The views of a trace's jobs that a batch queue passes to a user's sort key function.
 
-Dimension key: J jobs of the trace, R its resources, Q some jobs.
+An ``order`` function receives one ``Job`` at a time. A ``rank`` function receives ``QueuedJobs``, which has an array per attribute.
+Both views read from ``JobColumns``.
+
+Dimension key: J jobs of the trace, P its Pods, R its resources.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,11 +23,11 @@ from kubesim.workload.traces.trace import NEVER, Trace
 
 
 class Job(NamedTuple):
-    """A job as a queue's order function sees it. Times are seconds on the trace's clock.
+    """A job, as it is passed to a batch queue's ``order`` function. Times are in seconds since the start of the trace.
 
     Attributes:
-        name: Its name.
-        owner: Its owner, or "".
+        name: The job's name.
+        owner: The user or team that owns it, or "".
         arrival: When it arrived.
         duration: How long it runs; infinite if it never ends.
         time_limit: Its time limit, or None.
@@ -46,7 +49,13 @@ class Job(NamedTuple):
 
 
 class JobColumns:
-    """The columns of all jobs of a trace. ``states`` follows their progress, and ``read`` has the other columns that were asked for."""
+    """The attributes of all jobs of a trace, as arrays.
+
+    Attributes:
+        states: Tracks which jobs wait or run, and their progress.
+        read: The headers of the extra columns that ``other_J`` was called for. They are not reported as ignored.
+        estimate_ns_J: The run time that backfilling assumes: the time limit, or the actual run time if that is longer.
+    """
 
     def __init__(self, trace: Trace, pods: TracePods) -> None:
         self.trace = trace
@@ -54,9 +63,9 @@ class JobColumns:
         self.priority_J = np.array([each.spec.get("priority") or 0 for each in trace.templates], np.int64)[trace.template_J]
         work_ns_J = np.where(pods.work_ns_J == NEVER, ENDLESS_NS, pods.work_ns_J)
         self.estimate_ns_J: Ints = np.maximum(np.maximum(work_ns_J, trace.time_limit_ns_J), 1)
-        ends_J = (work_ns_J != ENDLESS_NS) | (trace.gone_ns_P is not None)
-        self.states = Jobs(trace, self.priority_J, work_ns_J, self.estimate_ns_J, ends_J)
-        self._others: dict[str, NDArray[Any]] = {}
+        will_end_J = (work_ns_J != ENDLESS_NS) | (trace.gone_ns_P is not None)
+        self.states = Jobs(trace, self.priority_J, work_ns_J, self.estimate_ns_J, will_end_J)
+        self._extra_columns: dict[str, NDArray[Any]] = {}
 
     @cached_property
     def total_JR(self) -> Ints:
@@ -67,12 +76,12 @@ class JobColumns:
 
     @cached_property
     def gpu_milli_J(self) -> Ints:
-        """Each job's whole GPUs and shares, in thousandths."""
+        """Each job's GPU request in thousandths of a GPU, which covers both whole GPUs and fractions."""
         gpu_milli_J: Ints = np.maximum(self.request_J(GPU) * WHOLE, self.request_J(SHARE_RESOURCE))
         return gpu_milli_J
 
     def request_J(self, resource: str) -> NDArray[Any]:
-        """Return each job's total of a resource. Raises KeyError for a name that no resource can have."""
+        """Return each job's total request of a resource. Raises KeyError for an unknown name, unless it is an extended resource."""
         if resource in self.trace.resources:
             return self.total_JR[:, self.trace.resources.index(resource)]
         if resource in ("gpu", PODS):
@@ -83,7 +92,7 @@ class JobColumns:
 
     @cached_property
     def seconds_J(self) -> dict[str, Floats]:
-        """The times of the jobs; one that a job lacks is infinite."""
+        """The arrival, duration, time limit and estimate of each job, in seconds. A missing time is infinite."""
         trace = self.trace
         times = {"arrival": trace.arrival_ns_J, "duration": trace.duration_ns_J, "time_limit": trace.time_limit_ns_J}
         times["estimate"] = np.where(trace.time_limit_ns_J == NEVER, trace.duration_ns_J, trace.time_limit_ns_J)
@@ -91,18 +100,18 @@ class JobColumns:
 
     @cached_property
     def texts_J(self) -> dict[str, NDArray[np.object_]]:
-        """The names and the owners."""
+        """The name and the owner of each job."""
         return {"name": np.array(self.trace.job_names(), object), "owner": np.array(self.trace.owners, object)[self.trace.owner_J]}
 
     def other_J(self, header: str) -> NDArray[Any]:
-        """Return another column of the trace's table. Raises KeyError."""
-        if header not in self._others:
-            self._others[header] = self.trace.column(header)
+        """Return an extra column of the trace's file, one that does not describe the Pods. Raises KeyError if it does not exist."""
+        if header not in self._extra_columns:
+            self._extra_columns[header] = self.trace.column(header)
             self.read.add(header)
-        return self._others[header]
+        return self._extra_columns[header]
 
     def job(self, job: int) -> Job:
-        """Return one job."""
+        """Return the job with this index."""
         trace, seconds_J = self.trace, self.seconds_J
         limit = float(seconds_J["time_limit"][job])
         return Job(
@@ -119,7 +128,7 @@ class JobColumns:
 
 
 class QueuedJobs:
-    """The jobs of one decision of a batch queue. Each attribute is a new numpy array with a value per job; times are seconds.
+    """The jobs that a batch queue is about to sort. Each attribute is a new numpy array with a value per job; times are seconds.
 
     ``jobs["header"]`` is any other column of the trace's table: floats if it has only numbers, else strings.
 
@@ -149,63 +158,66 @@ class QueuedJobs:
 
     @property
     def name(self) -> NDArray[np.object_]:
-        """Its name."""
+        """Each job's name."""
         return self._columns.texts_J["name"][self.index]
 
     @property
     def owner(self) -> NDArray[np.object_]:
-        """Its owner, or ""."""
+        """The user or team that owns each job, or an empty string."""
         return self._columns.texts_J["owner"][self.index]
 
     @property
     def arrival(self) -> Floats:
-        """When it arrived, on the trace's clock."""
+        """When each job arrived, in seconds since the start of the trace."""
         return self._columns.seconds_J["arrival"][self.index]
 
     @property
     def duration(self) -> Floats:
-        """How long it runs in all; infinite if it never ends."""
+        """Each job's total run time; infinite if it never ends."""
         return self._columns.seconds_J["duration"][self.index]
 
     @property
     def time_limit(self) -> Floats:
-        """Its time limit; infinite if it has none."""
+        """Each job's time limit; infinite if it has none."""
         return self._columns.seconds_J["time_limit"][self.index]
 
     @property
     def estimate(self) -> Floats:
-        """Its time limit, or else its duration: what backfilling expects."""
+        """The run time that backfilling assumes: each job's time limit, or its duration if it has no limit."""
         return self._columns.seconds_J["estimate"][self.index]
 
     @property
     def remaining(self) -> Floats:
-        """How long it still has to run, with the cost of resuming. For independent Pods, their mean."""
+        """How long each job still has to run, including the cost of resuming. For a job of independent Pods, the mean of its Pods."""
         return self._columns.states.remaining(self.index, self._now_ns)
 
     @property
     def elapsed(self) -> Floats:
-        """How long it has run so far, also before a warm start, without the cost of resuming. For independent Pods, their mean."""
+        """How long each job has run so far. For a job of independent Pods, the mean of its Pods.
+
+        This includes the time that it ran before a ``warm_start`` window began, and excludes the cost of resuming.
+        """
         return self._columns.states.elapsed(self.index, self._now_ns)
 
     @property
     def running(self) -> Bools:
-        """Whether it runs. A queue shows running jobs only if it suspends, or if some of their Pods still wait."""
+        """Whether each job is running. Running jobs are included only if the queue suspends jobs, or if some of their Pods still wait."""
         return self._columns.states.running(self.index)
 
     @property
     def pods(self) -> Ints:
-        """Its number of Pods."""
+        """Each job's number of Pods."""
         return np.asarray(self._columns.trace.size_J[self.index])
 
     @property
     def priority(self) -> Ints:
-        """The priority of its Pods."""
+        """The priority of each job's Pods."""
         return np.asarray(self._columns.priority_J[self.index])
 
     def request(self, resource: str) -> NDArray[Any]:
-        """Return the sum of its Pods' requests: millicores of "cpu", bytes of "memory", GPUs with their shares for "gpu", or a count."""
+        """Return each job's total request: millicores of "cpu", bytes of "memory", whole and fractional GPUs for "gpu", or a count."""
         return self._columns.request_J(resource)[self.index]
 
 
-Order = Callable[[Job], Any]
-Rank = Callable[[QueuedJobs, float], ArrayLike]
+Order = Callable[[Job], Any]  # returns the sort key of one job
+Rank = Callable[[QueuedJobs, float], ArrayLike]  # takes the jobs and the current time in seconds, and returns their sort keys

@@ -1,6 +1,10 @@
-"""The keys of a queue's jobs: from its order or rank function, or built in.
+"""Compute the sort keys of the jobs in a batch queue. The job with the smallest key goes first.
 
-Dimension key: J jobs of the trace, Q the jobs of one decision.
+A user's ``order`` function and the built-in "fifo" and "sjf" (shortest job first) give an order that is computed once. A user's ``rank``
+function and the built-in "srtf" (shortest remaining time first) and "las" (least attained service) are evaluated for each pass over
+the queue. Built-in keys sort by priority first.
+
+Dimension key: J jobs of the trace, Q the jobs of one pass.
 """
 
 from collections.abc import Sequence
@@ -15,14 +19,14 @@ from kubesim.scheduler.state import Floats, Ints
 from kubesim.studies.replay.batch.jobs import JobColumns, Order, QueuedJobs
 from kubesim.studies.replay.batch.options import BatchQueue
 
-PROGRESS_COLUMNS = {"srtf": "remaining", "las": "elapsed"}
+PROGRESS_COLUMNS = {"srtf": "remaining", "las": "elapsed"}  # built-in key -> the attribute of ``QueuedJobs`` that it sorts by
 
 
-class Keys:
-    """Called with the jobs of a decision, it returns their keys.
+class SortKeys:
+    """A callable that returns the sort keys of the queued jobs.
 
     Attributes:
-        rank_J: Each job's place in the order if that never changes, else None.
+        rank_J: Each job's position in the order if the order never changes, else None.
     """
 
     def __init__(self, queue: BatchQueue, columns: JobColumns) -> None:
@@ -30,11 +34,11 @@ class Keys:
         self._has_priorities = bool(columns.priority_J.any())
         self.rank_J: Ints | None = None
         if queue.order is not None:
-            self.rank_J = _ordered(queue.order, columns)
+            self.rank_J = _positions_by_order(queue.order, columns)
         elif queue.rank in (None, "fifo"):
-            self.rank_J = _places([-columns.priority_J])
+            self.rank_J = _sort_positions([-columns.priority_J])
         elif queue.rank == "sjf":
-            self.rank_J = _places([-columns.priority_J, columns.seconds_J["duration"]])
+            self.rank_J = _sort_positions([-columns.priority_J, columns.seconds_J["duration"]])
 
     def __call__(self, jobs_Q: Ints, now_ns: int) -> Floats:
         """Return a float for each job. Raises PluginError if a rank function fails."""
@@ -43,7 +47,7 @@ class Keys:
         jobs = QueuedJobs(self._columns, jobs_Q, now_ns)
         if not callable(self._rank):
             key_Q: Floats = getattr(jobs, PROGRESS_COLUMNS[str(self._rank)])
-            return _places([-jobs.priority, key_Q]).astype(float) if self._has_priorities else key_Q
+            return _sort_positions([-jobs.priority, key_Q]).astype(float) if self._has_priorities else key_Q
         try:
             return self._as_floats(self._rank(jobs, now_ns / SECOND), jobs_Q)
         except Exception as error:
@@ -51,32 +55,35 @@ class Keys:
             raise PluginError(f"the queue's rank {name} fails at {now_ns / SECOND:g} s: {error!r}") from error
 
     def _as_floats(self, keys: object, jobs_Q: Ints) -> Floats:
+        """Convert the result of a rank function, an array or a tuple of arrays, to one float per job that sorts in the same order."""
         if isinstance(keys, tuple) and keys and np.ndim(keys[0]):
-            return _places([self._checked(each, jobs_Q) for each in keys]).astype(float)
-        key_Q = self._checked(keys, jobs_Q)
-        return np.ascontiguousarray(key_Q if key_Q.dtype.kind == "f" else _places([key_Q]), float)
+            return _sort_positions([self._validated_array(each, jobs_Q) for each in keys]).astype(float)
+        key_Q = self._validated_array(keys, jobs_Q)
+        return np.ascontiguousarray(key_Q if key_Q.dtype.kind == "f" else _sort_positions([key_Q]), float)
 
-    def _checked(self, keys: object, jobs_Q: Ints) -> NDArray[Any]:
+    def _validated_array(self, keys: object, jobs_Q: Ints) -> NDArray[Any]:
         key_Q = np.asarray(keys)
         if key_Q.shape != jobs_Q.shape:
             raise ValueError(f"it returned {keys!r:.60}, of shape {key_Q.shape}; expected a key for each of {len(jobs_Q)} jobs")
-        if np.count_nonzero(is_nan_Q := key_Q != key_Q):  # noqa: PLR0124
+        is_nan_Q = key_Q != key_Q  # noqa: PLR0124
+        if np.count_nonzero(is_nan_Q):
             raise ValueError(f"the key of the job at {self._columns.trace.place(jobs_Q[is_nan_Q.argmax()])} is NaN")
         return key_Q
 
 
-def _places(keys: Sequence[NDArray[Any]]) -> Ints:
-    """The place of each row when sorted by the first column, then by the second, and last by position."""
-    return _inverse(np.lexsort(keys[::-1]))
+def _sort_positions(keys: Sequence[NDArray[Any]]) -> Ints:
+    """Return each row's position after a stable sort by the first array of ``keys``, then by the second, and so on."""
+    return _inverse_permutation(np.lexsort(keys[::-1]))
 
 
-def _inverse(order: Sequence[int] | NDArray[np.intp]) -> Ints:
-    places = np.empty(len(order), np.int64)
-    places[order] = np.arange(len(order))
-    return places
+def _inverse_permutation(order: Sequence[int] | NDArray[np.intp]) -> Ints:
+    positions = np.empty(len(order), np.int64)
+    positions[order] = np.arange(len(order))
+    return positions
 
 
-def _ordered(order: Order, columns: JobColumns) -> Ints:
+def _positions_by_order(order: Order, columns: JobColumns) -> Ints:
+    """Call a user's ``order`` function on every job, and return each job's sorted position. Raises PluginError on failure."""
     name = getattr(order, "__name__", "function")
     keys = []
     for job in range(columns.trace.job_count):
@@ -85,10 +92,10 @@ def _ordered(order: Order, columns: JobColumns) -> Ints:
             if key is None or not key <= key:  # noqa: PLR0124 (NaN)
                 raise TypeError(f"{key!r} cannot be sorted")
         except Exception as error:
-            hint = "; a function of (jobs, now) goes into BatchQueue(rank=...)" * ("positional argument" in str(error))
+            hint = "; a function of (jobs, now) goes into BatchQueue(rank=...)" if "positional argument" in str(error) else ""
             raise PluginError(f"the queue's order {name} fails for the job at {columns.trace.place(job)}: {error!r}{hint}") from error
         keys.append(key)
     try:
-        return _inverse(sorted(range(len(keys)), key=keys.__getitem__))
+        return _inverse_permutation(sorted(range(len(keys)), key=keys.__getitem__))
     except TypeError as error:
         raise PluginError(f"the keys of the queue's order {name} cannot be sorted: {error}") from error

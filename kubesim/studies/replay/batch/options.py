@@ -1,4 +1,7 @@
-"""``BatchQueue``: the options of a queue in front of the scheduler, and the queues that have a name."""
+"""``BatchQueue``: the options of a queue that delays the jobs of a trace before they reach the scheduler, as Slurm or Kueue do.
+
+This module also defines the built-in queues that ``replay(queue=...)`` accepts by name, and validates that argument.
+"""
 
 from typing import Literal, NamedTuple
 
@@ -16,13 +19,15 @@ class BatchQueue(NamedTuple):
 
     Attributes:
         order: Returns a ``Job``'s key. It is called once for each job.
-        backfill: True (EASY): a later job starts if it does not delay the first. ``"conservative"``: if it delays no earlier job.
-        rank: In place of ``order``: ``rank(jobs, now)`` gets ``QueuedJobs`` and the time in seconds at each decision, and returns an
-            array of keys, or a tuple of arrays to sort by one after the other. Or the name of a built-in key, which follows the
-            priority: ``"fifo"`` (the default), ``"sjf"`` (duration), ``"srtf"`` (remaining time), ``"las"`` (time run so far).
-        blocking: Whether a job that does not fit holds back the later ones. It has no effect beside ``backfill``.
-        interval: Decide only at multiples of this time, such as ``"60s"``. By default the queue decides at each arrival and end.
-        suspend: Rank the running jobs too. One that loses its room is suspended, and keeps its progress.
+        backfill: With True (EASY backfilling), a later job may start if it does not delay the first job. With ``"conservative"``, it may
+            start if it delays no earlier job.
+        rank: An alternative to ``order`` that is evaluated for each pass over the queue. ``rank(jobs, now)`` receives ``QueuedJobs`` and
+            the time in seconds. It returns an array of keys, or a tuple of arrays with the most significant first. ``rank`` may also
+            name a built-in key: ``"fifo"`` (the default), ``"sjf"`` (duration), ``"srtf"`` (remaining time) or ``"las"`` (time run so
+            far). Built-in keys sort by priority first.
+        blocking: Whether a job that does not fit blocks the later ones. It has no effect with ``backfill``.
+        interval: Start jobs only at multiples of this time, such as ``"60s"``. By default, jobs can start at each arrival and completion.
+        suspend: Rank the running jobs too. A running job that is displaced by higher-ranked ones is suspended, and keeps its progress.
         resume_cost: The time that each suspension adds to a job, such as ``"40s"``.
 
     Examples:
@@ -51,18 +56,21 @@ QueueSource = str | Order | BatchQueue
 
 
 def read_queue(value: QueueSource) -> BatchQueue | None:
-    """Return the queue that ``queue=`` means, with its durations in nanoseconds; None for "kubernetes". Raises ValueError."""
+    """Return the validated queue for a ``queue=`` argument, with its durations in nanoseconds. Raises ValueError if it is invalid.
+
+    Return None for "kubernetes", which means that jobs go straight to the scheduler.
+    """
     if isinstance(value, BatchQueue):
-        return _checked(value)
+        return _validated(value)
     if callable(value):
-        return _checked(BatchQueue(value))
+        return _validated(BatchQueue(value))
     if not isinstance(value, str) or value not in (KUBERNETES, *QUEUES):
         names = ", ".join((KUBERNETES, *QUEUES))
         raise ValueError(f"queue is {value!r}; expected {names}, a function that gives a job's sort key, or a BatchQueue")
-    return None if value == KUBERNETES else _checked(QUEUES[value])
+    return None if value == KUBERNETES else _validated(QUEUES[value])
 
 
-def _checked(queue: BatchQueue) -> BatchQueue:
+def _validated(queue: BatchQueue) -> BatchQueue:
     _check_keys(queue)
     if queue.backfill not in (False, True, CONSERVATIVE):
         raise ValueError(f'backfill is {queue.backfill!r}; expected False, True (EASY) or "conservative"')

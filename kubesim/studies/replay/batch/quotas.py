@@ -1,6 +1,8 @@
-"""Quotas per owner: a job is held until its whole request fits its owner's nominal quota or, with borrowing, the cohort's idle quota.
+"""Read the quotas of a trace replay, and convert them to the arrays that the compiled ``Quota`` uses. The model follows Kueue.
 
-All owners with a quota form one cohort. Borrowed quota is not reclaimed by preemption; jobs that need not borrow go first.
+Each job has an owner (a user or team). A job waits until its whole request fits its owner's nominal quota or, with borrowing, the unused
+quota of the cohort. All owners with a quota form one cohort. Borrowed quota is not reclaimed by preemption, but jobs that need not
+borrow go first.
 
 Dimension key: J jobs, O owners, K resources that some quota limits.
 """
@@ -20,22 +22,22 @@ from kubesim.report.units import counted
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.workload.traces.trace import Trace
 
-OTHERS = "*"
+OTHERS = "*"  # the key of the quota that each owner without an entry gets
 UNLIMITED = -1
-AMOUNT_MAX = 2**62  # a larger quota, or sum of quotas, is as good as this one
+AMOUNT_MAX = 2**62  # quotas and their sums are capped here, to stay within int64
 Quotas = dict[str, dict[str, int]]  # owner -> resource -> thousandths
 QuotaSource = Mapping[str, Mapping[str, Any]] | str | Path
 
 
 def read_quotas(source: QuotaSource) -> Quotas:
-    """Return the quotas of a file or a dict from owner to amounts. Raises ManifestError."""
-    shape = mapping_of(mapping_of(_thousandths))
+    """Read the quotas from a file, or from a dict of owner to amounts. Raises ManifestError if they are invalid."""
+    schema = mapping_of(mapping_of(_thousandths))
     if isinstance(source, str | Path):
         document = files.load_document(source)
-        found = check(document.value, shape, files.source_name(source), document)
+        found = check(document.value, schema, files.source_name(source), document)
     else:
         found = check(
-            {str(owner): amounts for owner, amounts in source.items()} if isinstance(source, Mapping) else source, shape, "quotas"
+            {str(owner): amounts for owner, amounts in source.items()} if isinstance(source, Mapping) else source, schema, "quotas"
         )
     return {str(owner): {GPU if name == "gpu" else name: amount for name, amount in each.items()} for owner, each in found.items()}
 
@@ -51,18 +53,20 @@ def _thousandths(value: Any) -> int:
 
 
 def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tuple[Quota, list[str]]:
-    """Return the quotas for the jobs of a trace, and warnings."""
+    """Return the ``Quota`` for the jobs of a trace, and warnings about unused quotas and jobs that can never fit."""
     trace = columns.trace
     known = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
     names = [name for name in known if any(name in each for each in quotas.values())] or [PODS]
     limits = [_limits(quotas.get(owner, quotas.get(OTHERS, {})), names) for owner in trace.owners]
-    absent = [_limits(each, names) for owner, each in quotas.items() if owner != OTHERS and owner not in trace.owners]
-    total_K = np.array([min(sum(max(each, 0) for each in column), AMOUNT_MAX) for column in zip(*limits, *absent)], np.int64)
-    nominal_OK, owner_J = np.array(limits, np.int64), np.ascontiguousarray(trace.owner_J, np.int64)
+    limits_without_jobs = [_limits(each, names) for owner, each in quotas.items() if owner != OTHERS and owner not in trace.owners]
+    limits_by_resource = zip(*limits, *limits_without_jobs)
+    total_K = np.array([min(sum(max(each, 0) for each in column), AMOUNT_MAX) for column in limits_by_resource], np.int64)
+    nominal_OK = np.array(limits, np.int64)
+    owner_J = np.ascontiguousarray(trace.owner_J, np.int64)
     demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
     demand_JK[nominal_OK[owner_J] == UNLIMITED] = 0
     nominal_OK = np.maximum(nominal_OK, 0)
-    warnings = _unused(quotas, known, trace)
+    warnings = _mismatch_warnings(quotas, known, trace)
     is_too_large_J = (demand_JK > (total_K if borrowing else nominal_OK[owner_J])).any(axis=1)
     if count := int(is_too_large_J.sum()):
         first = trace.place(int(is_too_large_J.argmax()))
@@ -71,16 +75,19 @@ def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tupl
 
 
 def _limits(quota: Mapping[str, int], names: list[str]) -> list[int]:
-    """In the units of requests, and GPUs in thousandths."""
+    """Return an owner's limit for each resource in ``names``: thousandths for CPUs and GPUs, and whole units for the others."""
     return [min(quota[name] // (1 if name in (CPU, GPU) else 1000), AMOUNT_MAX) if name in quota else UNLIMITED for name in names]
 
 
-def _unused(quotas: Quotas, known: tuple[str, ...], trace: Trace) -> list[str]:
+def _mismatch_warnings(quotas: Quotas, known: tuple[str, ...], trace: Trace) -> list[str]:
+    """Return warnings about resources and owners that the trace lacks, and about owners without a quota."""
     found = []
     if unknown := sorted({name for each in quotas.values() for name in each} - set(known)):
         found.append(f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(known)}")
     if absent := [owner for owner in quotas if owner != OTHERS and owner not in trace.owners]:
         found.append(f"quotas: the trace has no jobs of {', '.join(absent)}")
-    if free := [owner or "(none)" for owner in trace.owners if owner not in quotas and OTHERS not in quotas]:
-        found.append(f'quotas: {counted(len(free), "owner")} without a quota, such as {free[0]}, run unlimited; "*" gives each one')
+    if unlimited := [owner or "(none)" for owner in trace.owners if owner not in quotas and OTHERS not in quotas]:
+        found.append(
+            f'quotas: {counted(len(unlimited), "owner")} without a quota, such as {unlimited[0]}, run unlimited; "*" gives each one'
+        )
     return found

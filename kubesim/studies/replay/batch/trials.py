@@ -1,6 +1,8 @@
-"""What a batch queue asks the scheduler where amounts alone cannot tell: custom filters, Pod affinity, and gangs of unequal Pods.
+"""Dry-run the scheduler for a batch queue, when resource amounts alone do not determine whether a job fits.
 
-Each question is a trial, which leaves the scheduler as it was. A unit is a gang or a single Pod, and has the number of its first Pod.
+That is the case with custom filter plugins, with Pod affinity, and for gangs whose Pods have different requests. Each dry run (a *trial*)
+is rolled back. Pods are identified by their index in the trace, and nodes by their row in the scheduler's node table (N rows). A *unit*
+is a gang or a single Pod, identified by its first Pod.
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,64 +15,72 @@ from kubesim._core.batch.jobs import ENDLESS_NS
 from kubesim.api.meta import without_field
 from kubesim.scheduler import PodInfo, Trial
 from kubesim.scheduler.state import Bools, Ints
-from kubesim.studies.replay.placing import Placing
+from kubesim.studies.replay.placing import TrialPlacement
 from kubesim.studies.replay.player import Player
 
 
-class Trials:
-    """The compiled queue calls these methods. A limit says how many Pods of the unit each node may take."""
+class SchedulerTrials:
+    """The checks that the Cython queue calls. A ``limit_N`` is the number of the unit's Pods that each node may take."""
 
     def __init__(self, player: Player) -> None:
         self._player, self._engine = player, player.engine
         self.has_pods_below = player.engine.table.has_pods_below
-        self._possible: dict[int, Bools] = {}
-        self._possible_epoch = -1
+        self._possible_rows_cache: dict[int, Bools] = {}
+        self._cache_epoch = -1
 
     def fits(self, unit: int, limit_N: Ints | None) -> bool:
         """Return whether the scheduler can place a unit now."""
-        return bool(self._rows(unit, limit_N))
+        return bool(self._try_placement(unit, limit_N))
 
-    def fits_beside(self, unit: int, limit_N: Ints, first: int, gone: Sequence[int]) -> bool:
-        """Return whether a unit fits now, and then ``first`` once the Pods in ``gone`` have ended. Narrows the limit to the nodes tried."""
+    def fits_beside(self, unit: int, limit_N: Ints, first: int, ending: Sequence[int]) -> bool:
+        """Return whether ``unit`` fits now, and still lets the unit ``first`` fit once the Pods in ``ending`` have ended.
+
+        If ``unit`` fits, ``limit_N`` is overwritten with the number of its Pods that the trial put on each node.
+        """
         running = self._running()
-        with Placing(self._engine, self._infos(unit), limit_N) as placing:
+        with TrialPlacement(self._engine, self._infos(unit), limit_N) as placing:
             if not placing.complete():
                 return False
-            _remove(placing.trial, running, gone)
+            _remove(placing.trial, running, ending)
             limit_N[:] = np.bincount(placing.rows, minlength=len(limit_N))
             return self.fits(first, None)
 
     def earliest(self, unit: int, start_ns: int, ends: Sequence[tuple[int, int]]) -> tuple[int, list[int]]:
-        """Return when a unit fits, not before a start, and the row of each Pod. ``ends`` has (time, Pod), sorted."""
+        """Return the earliest time from ``start_ns`` on at which a unit fits, and the node row of each of its Pods.
+
+        ``ends`` has the sorted (expected end time, Pod) of the running Pods. The time is ``ENDLESS_NS`` if the unit never fits.
+        """
         running = self._running()
         with self._engine.trial() as trial:
             for end_ns, group in groupby(ends, itemgetter(0)):
-                if end_ns > start_ns and (rows := self._rows(unit, None)):
+                if end_ns > start_ns and (rows := self._try_placement(unit, None)):
                     return start_ns, rows
                 _remove(trial, running, [pod for _, pod in group])
                 start_ns = max(start_ns, end_ns)
-            rows = self._rows(unit, None)
+            rows = self._try_placement(unit, None)
         return start_ns if rows else ENDLESS_NS, rows
 
     def possible_rows(self, unit: int, row_count: int) -> Bools:
-        """Return the nodes that would take a unit's smallest Pod without the trace's other Pods."""
-        if self._possible_epoch != self._engine.table.node_epoch:
-            self._possible_epoch, self._possible = self._engine.table.node_epoch, {}
-        if unit not in self._possible:
+        """Return which nodes could take a unit's smallest Pod if no other Pod of the trace were running."""
+        if self._cache_epoch != self._engine.table.node_epoch:
+            self._cache_epoch = self._engine.table.node_epoch  # the nodes have changed
+            self._possible_rows_cache = {}
+        if unit not in self._possible_rows_cache:
             running = self._running()
             with self._engine.trial() as trial:
                 _remove(trial, running, running)
-                self._possible[unit] = self._engine.feasible_N(self._infos(unit)[-1]).copy()
-        return np.pad(self._possible[unit], (0, max(row_count - len(self._possible[unit]), 0)))
+                self._possible_rows_cache[unit] = self._engine.feasible_N(self._infos(unit)[-1]).copy()
+        return np.pad(self._possible_rows_cache[unit], (0, max(row_count - len(self._possible_rows_cache[unit]), 0)))
 
-    def _rows(self, unit: int, limit_N: Ints | None) -> list[int]:
-        """The row of each Pod, or none."""
-        with Placing(self._engine, self._infos(unit), limit_N) as placing:
+    def _try_placement(self, unit: int, limit_N: Ints | None) -> list[int]:
+        """Return the node row that the scheduler would choose for each Pod of a unit, or [] if the unit does not fit."""
+        with TrialPlacement(self._engine, self._infos(unit), limit_N) as placing:
             return placing.rows if placing.complete() else []
 
     def _infos(self, unit: int) -> list[PodInfo]:
-        shown = (self._player.pods.shown(pod, f"trial-{pod}") for pod in self._player.unit_pods(unit))
-        return [self._engine.parse(without_field(obj, ("spec", "schedulingGroup"))) for obj in shown]
+        """Return the parsed Pods of a unit, without their reference to a PodGroup."""
+        objects = (self._player.pods.stored_object(pod, f"trial-{pod}") for pod in self._player.unit_pods(unit))
+        return [self._engine.parse(without_field(obj, ("spec", "schedulingGroup"))) for obj in objects]
 
     def _running(self) -> dict[int, PodInfo]:
         return {pod: info for row in range(self._engine.table.row_count) for pod, info in self._player.infos_on(row)}

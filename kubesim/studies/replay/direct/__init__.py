@@ -1,1 +1,1 @@
-"""Direct mode: the scheduler and a clock, without an apiserver or kubelets."""
+"""Direct mode: replay a trace on the scheduler and a virtual clock alone, without an apiserver or kubelets."""

@@ -1,4 +1,7 @@
-"""A node autoscaler in a direct replay. It learns of each change after the watch latency, as it does in a cluster."""
+"""Connect a node autoscaler to a direct replay, which runs a trace on the scheduler alone, without an apiserver or kubelets.
+
+The autoscaler receives each change after the watch latency, as it would in a cluster. Its actions go to the replay's ``Player``.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
@@ -22,31 +25,34 @@ NOT_READY, CORDONED = ({"key": f"node.kubernetes.io/{name}", "effect": "NoSchedu
 
 
 class DirectEnvironment:
-    """The ``Environment`` of ``autoscaler`` on a player."""
+    """Creates the autoscaler, and implements its ``Environment``: the interface through which it changes nodes and evicts Pods."""
 
     records_events = False
 
     def __init__(self, player: "Player", config: ClusterConfig, nodes: Sequence[Object]) -> None:
         assert config.autoscaler is not None
-        self.kernel, self._player, self._latency_ns = player.kernel, player, config.watch_latency_ns
+        self.kernel = player.kernel
+        self._player = player
+        self._latency_ns = config.watch_latency_ns
         self._nodes = {name_of(node): node for node in nodes}
         warnings: list[Problem] = []
         cloud = config.autoscaler.cloud(lambda resource: nodes if resource == "nodes" else (), warnings)
         self.autoscaler = config.autoscaler.make(cloud, self, warnings, config.scheduler, config.scheduler_plugins)
         view = self.autoscaler.view
         resources = player.trace.resources
+        # Pairs of a resource's column in the trace and its column in the autoscaler's node table.
         columns = [(index, view.table.column(resources[index])) for index in range(len(resources))]
-        infos = Infos(player.trace, columns, lambda pod: view.engine.memo.info(player.pods.shown(pod, "")), player.pods)
-        show = self._show_devices if config.scheduler_plugins else None
-        observer = Observer(self.kernel, self.autoscaler, infos, self._latency_ns, Pod, show)
+        info_factory = Infos(player.trace, columns, lambda pod: view.engine.memo.info(player.pods.stored_object(pod, "")), player.pods)
+        copy_gpus = self._copy_gpu_assignment if config.scheduler_plugins else None
+        watcher = Observer(self.kernel, self.autoscaler, info_factory, self._latency_ns, Pod, copy_gpus)
         for node in nodes:
             self.autoscaler.node_changed(node)
-        player.on_bind.append(observer.bound)
-        player.on_unschedulable.append(observer.unschedulable)
-        player.on_end.append(observer.ended)
+        player.on_bind.append(watcher.bound)
+        player.on_unschedulable.append(watcher.unschedulable)
+        player.on_end.append(watcher.ended)
 
-    def _show_devices(self, info: PodInfo, node_name: str) -> None:
-        """Copy the GPUs that the scheduler chose for a Pod."""
+    def _copy_gpu_assignment(self, info: PodInfo, node_name: str) -> None:
+        """Copy the GPUs that the scheduler chose for a Pod into the autoscaler's record of that Pod, ``info``."""
         table = self._player.engine.table
         row = table.find(node_name) if self.autoscaler.view.table.gpus.need(info) else -1
         for other in table.pods[row].values() if row >= 0 else ():
@@ -58,18 +64,21 @@ class DirectEnvironment:
     # ---- actions -------------------------------------------------------------------------------------------------------------
 
     def register_node(self, node: Object, template: NodeTemplate) -> None:
-        """Add a node. As in a cluster, it comes with the taint not-ready, whose removal a moment later makes the scheduler retry Pods."""
+        """Add a node. As in a cluster, it starts with the not-ready taint, whose removal makes the scheduler retry Pods."""
         self._nodes[name_of(node)] = node
-        self._update(name_of(node), [NOT_READY], (), None)
-        self.kernel.after(self._latency_ns, self._update, name_of(node), [CORDONED], [NOT_READY["key"]], None)
+        self._change_node(name_of(node), [NOT_READY], (), None)
+        self.kernel.after(self._latency_ns, self._change_node, name_of(node), [CORDONED], [NOT_READY["key"]], None)
 
     def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
-        """Change a node's taints and cordon. Nothing reads the times in the taints, and equal ones share the scheduler's work."""
-        self._update(node.name, [{**taint, "value": ""} for taint in add], [*remove, *[CORDONED["key"]] * (cordoned is False)], cordoned)
+        """Add and remove taints, and cordon or uncordon the node unless ``cordoned`` is None."""
+        # The taints' values are timestamps that nothing reads. Clearing them lets the scheduler share work between equal taints.
+        added = [{**taint, "value": ""} for taint in add]
+        removed = [*remove, CORDONED["key"]] if cordoned is False else remove
+        self._change_node(node.name, added, removed, cordoned)
         if cordoned:
-            self.kernel.after(self._latency_ns, self._update, node.name, [CORDONED], (), None)
+            self.kernel.after(self._latency_ns, self._change_node, node.name, [CORDONED], (), None)
 
-    def _update(self, name: str, add: Sequence[Object], remove: Sequence[str], cordoned: bool | None) -> None:
+    def _change_node(self, name: str, add: Sequence[Object], remove: Sequence[str], cordoned: bool | None) -> None:
         if (stored := self._nodes.get(name)) is not None:
             spec = stored.get("spec") or {}
             is_cordoned = spec.get("unschedulable", False) if cordoned is None else cordoned
@@ -89,4 +98,4 @@ class DirectEnvironment:
         done(True)
 
     def event(self, subject: Pod | Node | None, type_: str, reason: str, message: str) -> None:
-        """A direct replay has no Events."""
+        """Do nothing, because a direct replay records no Events."""

@@ -1,4 +1,8 @@
-"""Direct mode: replay a trace on the scheduler, its queue and a clock, without an apiserver or kubelets."""
+"""Direct mode: replay a trace on the scheduler and a virtual clock alone, which is much faster than simulating a cluster.
+
+``DirectPods`` stands in for the apiserver and the kubelets. It records each *attempt*: one creation of a Pod of the trace, which is
+created again if it is preempted or evicted. Pods are identified by their index in the trace.
+"""
 
 from collections.abc import Callable, Iterable
 from hashlib import blake2b
@@ -20,19 +24,20 @@ from kubesim.scheduler import PodInfo
 from kubesim.studies.replay.direct.autoscaling import DirectEnvironment
 from kubesim.studies.replay.direct.scheduler import DirectScheduler
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
-from kubesim.studies.replay.stalled import Stalled
+from kubesim.studies.replay.stalled import StallDetector
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
-LATENCIES_NS = (0, MILLISECOND)  # of a watch: that with a batch queue, and a cluster's default
-BOOT_NS = 10 * MILLISECOND  # after this and a latency, a cluster is idle; it matters, because back-offs end on whole seconds
+LATENCIES_NS = (0, MILLISECOND)  # the supported watch latencies: the default with a batch queue, and the default without one
+# A cluster takes this long, plus one watch latency, to start. Direct mode copies that offset, because back-offs end on whole seconds.
+BOOT_NS = 10 * MILLISECOND
 KUBELET = KubeletConfig()
 
 
 class DirectPlayer(Player):
-    """Gives each Pod the node and the times that it gets in a cluster. ``modes.cluster_needs`` says for which inputs."""
+    """Gives each Pod the same node and times as a cluster would. ``modes.cluster_requirements`` lists the unsupported inputs."""
 
     @virtual.POSTPONEMENT.during_call()
     def __init__(self, config: ClusterConfig, trace: Trace) -> None:
@@ -45,31 +50,33 @@ class DirectPlayer(Player):
         self._store.watcher = self._scheduler.watcher
         kernel.run_due(origin_ns)
         super().__init__(kernel, trace, self._store.create, self._store.interrupt)
-        self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
-        self._store.node_numbers = {name: number for number, name in enumerate(self._nodes)}
+        # The states that each node has had. The names are sorted, as a cluster lists them.
+        self._node_history: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}
+        self._store.node_numbers = {name: number for number, name in enumerate(self._node_history)}
+        # Only a custom plugin, or a selector for a beta label, can read the fields that a kubelet adds to its Node.
         selects_beta = any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
-        is_read = self._scheduler.has_custom_plugins or selects_beta
+        with_kubelet_fields = self._scheduler.has_custom_plugins or selects_beta
         for node in config.nodes:
-            self.engine.add_node(self._store_node(node, is_read))
+            self.engine.add_node(self._store_node(node, with_kubelet_fields))
         self._scheduler.begin()
-        self.autoscaler = None if config.autoscaler is None else DirectEnvironment(self, config, self._stored_nodes()).autoscaler
-        self._stalled = None if self.autoscaler is None else Stalled(self, self.autoscaler)
+        self.autoscaler = None if config.autoscaler is None else DirectEnvironment(self, config, self._current_nodes()).autoscaler
+        self._stall_detector = None if self.autoscaler is None else StallDetector(self, self.autoscaler)
 
     @property
     def scheduler(self) -> DirectScheduler:
-        """The scheduler."""
+        """The scheduler that places the trace's Pods."""
         return self._scheduler
 
     @property
     def digest(self) -> str:
         """A hash of the times, nodes and states of all attempts, as 32 hexadecimal digits."""
-        digest = blake2b("\n".join(self._nodes).encode(), digest_size=16)
+        digest = blake2b("\n".join(self._node_history).encode(), digest_size=16)
         for column_A in self._store.columns():
             digest.update(column_A.astype("<i8"))
         return digest.hexdigest()
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
-        """Run until a time on the trace's clock, or else to the end."""
+        """Run until ``until_ns`` after the start of the trace, or to the end if it is None."""
         self._prepare_run(until_ns)
         if until_ns is not None:
             virtual.run(self.kernel, self.origin_ns + until_ns, progress=progress)
@@ -78,16 +85,18 @@ class DirectPlayer(Player):
 
     @virtual.POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:
-        """Return the run so far."""
+        """Return the results of the run so far."""
         *columns, shared_gpu_A = self._store.columns() if self.done else self._store.columns().copy()
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
-        if self.autoscaler is None or self._stalled is None:
-            return tabulate_replay(self.trace, attempts, self._nodes, self.now_ns, warnings)
-        history, notes = self.autoscaler.history, [*warnings, *self.autoscaler.warnings, *self._stalled.warnings()]
-        return with_scaling(tabulate_replay(self.trace, attempts, history.billed(self._nodes, self.origin_ns), self.now_ns, notes), history)
+        if self.autoscaler is None or self._stall_detector is None:
+            return tabulate_replay(self.trace, attempts, self._node_history, self.now_ns, warnings)
+        history = self.autoscaler.history
+        all_warnings = [*warnings, *self.autoscaler.warnings, *self._stall_detector.warnings()]
+        billed_nodes = history.billed(self._node_history, self.origin_ns)
+        return with_scaling(tabulate_replay(self.trace, attempts, billed_nodes, self.now_ns, all_warnings), history)
 
     def pods_of_node(self, node_name: str) -> list[int]:
-        """Return the Pods on a node, or for "" those without one."""
+        """Return the Pods on a node. If ``node_name`` is empty, return the Pods that have no node."""
         if not node_name:
             return self._store.pods_on(-1)
         row = self.engine.table.find(node_name)  # the scheduler assumes a Pod before it is bound
@@ -98,35 +107,37 @@ class DirectPlayer(Player):
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
-    def _stored(self, name: str) -> Object | None:
-        return self._nodes[name][-1].node if name in self._nodes else None
+    def _current_node(self, name: str) -> Object | None:
+        return self._node_history[name][-1].node if name in self._node_history else None
 
-    def _stored_nodes(self) -> list[Object]:
-        return list(filter(None, map(self._stored, self._nodes)))
+    def _current_nodes(self) -> list[Object]:
+        return list(filter(None, map(self._current_node, self._node_history)))
 
-    def _store_node(self, node: Object, is_read: bool = True) -> Object:
-        """Record a node. ``is_read``: a plugin or a selector may read what a kubelet adds to it."""
+    def _store_node(self, node: Object, with_kubelet_fields: bool = True) -> Object:
+        """Record a new node and return it. With ``with_kubelet_fields``, first add what a kubelet would add at registration."""
         name = node["metadata"]["name"]
         number = self._store.node_numbers.setdefault(name, len(self._store.node_numbers))
-        if is_read:
+        if with_kubelet_fields:
             node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
-        self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
+        self._node_history.setdefault(name, []).append(NodeState(self.now_ns, node, True))
         return node
 
     def set_node(self, node: Object) -> None:
         """Add a node, or replace its labels, taints and ``unschedulable``."""
         name = node["metadata"]["name"]
-        if (old := self._stored(name)) is None:
+        if (old := self._current_node(name)) is None:
             new = self._store_node(with_share_resource(node))
         else:
             named = with_identity(node, self._store.node_numbers[name] % NODE_COUNT_MAX)
-            new, states = {**named, "status": old["status"]}, self._nodes[name]
-            is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))  # then a cluster records no change
+            new = {**named, "status": old["status"]}
+            states = self._node_history[name]
+            # A cluster records a new state only if the node's ``traits`` change. If they are the same, replace the last state.
+            is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))
             states.append(NodeState(states.pop().time_ns if is_same else self.now_ns, new, True))
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)
         self._nodes_changed()
 
     def _remove_node(self, name: str) -> None:
-        self.kernel.after(self._latency_ns, self._scheduler.node_changed, self._stored(name), None)
-        self._nodes[name].append(NodeState(self.now_ns, None, False))
+        self.kernel.after(self._latency_ns, self._scheduler.node_changed, self._current_node(name), None)
+        self._node_history[name].append(NodeState(self.now_ns, None, False))
         self._nodes_changed()

@@ -1,4 +1,8 @@
-"""The scheduler of a direct replay: the cluster's loop, fed by ``DirectPods`` in place of informers and writing to it."""
+"""The scheduler of a direct replay, which runs a trace of jobs without an apiserver or kubelets.
+
+It is the same scheduling loop as in a cluster. It receives Pod changes from the in-memory store ``DirectPods`` instead of from
+informers, and writes its bindings to that store. Pods are identified by their index in the trace.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -25,7 +29,11 @@ MESSAGES_CACHED = 4096
 
 
 class DirectScheduler(SchedulingLoop):
-    """Pods get their objects only if a plugin may read them. ``wait_reasons`` numbers the causes of failures."""
+    """For speed, full Pod objects are maintained only if a custom plugin may read them, or if the trace was given as objects.
+
+    Attributes:
+        wait_reasons: A number for each distinct cause of a scheduling failure. The store records only the number.
+    """
 
     def __init__(self, kernel: Kernel, config: ClusterConfig, store: DirectPods, trace: Trace, pods: TracePods) -> None:
         assert config.scheduler is not None
@@ -36,35 +44,39 @@ class DirectScheduler(SchedulingLoop):
         publisher.gpus = self.engine.table.gpus
         self._store, self._trace, self._pods = store, trace, pods
         self.has_custom_plugins = any(framework.custom for framework in self.engine.frameworks.values())
-        shows_objects = self.has_custom_plugins or trace.objects is not None
+        maintains_objects = self.has_custom_plugins or trace.objects is not None
         self._specs = [] if trace.objects is None else _admitted_specs(trace)
-        extended = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
-        columns = [(index, self.engine.table.column(trace.resources[index])) for index in (0, 1, *extended)]
-        infos = None if trace.objects is not None else Infos(trace, columns, lambda pod: self.engine.memo.info(pods.shown(pod, "")), pods)
-        self.watcher = Watcher(self, infos, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), shows_objects)
+        # Pair each resource's column in the trace with its column in the node table: cpu, memory, then the others by name.
+        extended_indices = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
+        columns = [(index, self.engine.table.column(trace.resources[index])) for index in (0, 1, *extended_indices)]
+        info_factory = None
+        if trace.objects is None:
+            info_factory = Infos(trace, columns, lambda pod: self.engine.memo.info(pods.stored_object(pod, "")), pods)
+        self.watcher = Watcher(self, info_factory, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), maintains_objects)
         if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
             self.queue.gate = None  # no Pod has scheduling gates
-        for name in dict.fromkeys(template.namespace for template in trace.templates) if self._specs else ():  # for namespaceSelector
-            self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
+        if self._specs:  # a Pod that is given as an object may have a namespaceSelector
+            for name in dict.fromkeys(template.namespace for template in trace.templates):
+                self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
 
     def _wait_reason(self, message: str) -> int:
         return self.wait_reasons.setdefault(cause(message), len(self.wait_reasons))
 
-    # ---- what the watcher leaves to this class -------------------------------------------------------------------------------
+    # ---- called by ``self.watcher``, which handles Pod changes ---------------------------------------------------------------
 
     def info_of_object(self, pod: int, uid: str) -> PodInfo:
-        """Return the record of a new Pod that was given as an object."""
-        return self.engine.memo.info({**self._pods.shown(pod, uid), "spec": self._specs[pod]})
+        """Return the scheduler's parsed record for a new Pod of a trace that was given as Pod objects."""
+        return self.engine.memo.info({**self._pods.stored_object(pod, uid), "spec": self._specs[pod]})
 
     def show_bound(self, info: PodInfo) -> None:
-        """Put a Pod's node and its GPUs into its object."""
+        """Update ``info.obj`` with the Pod's node name and its assigned GPUs."""
         obj = info.obj
         gpus = devices_annotation(info.gpus[0]) if info.gpus else {}
         metadata = {**obj["metadata"], "annotations": {**obj["metadata"].get("annotations", {}), **gpus}}
         info.obj = {**obj, "metadata": metadata, "spec": {**obj["spec"], "nodeName": info.node_name}}
 
     def show_started(self, info: PodInfo) -> None:
-        """Put a Pod's start into its object."""
+        """Update the status in ``info.obj`` with the Pod's phase and start time."""
         info.obj = {**info.obj, "status": status_of(info.started)}
 
     # ---- the requests of binding cycles --------------------------------------------------------------------------------------
@@ -82,23 +94,23 @@ class DirectScheduler(SchedulingLoop):
 
 
 def _without_gang_plugin(config: SchedulerConfig) -> SchedulerConfig:
-    """A gang's Pods are created together here, so its cycle needs neither PodGroups nor the plugin's gate."""
+    """Remove the GangScheduling plugin. A gang's Pods are created together here, so neither it nor PodGroups are needed."""
     kept = [replace(each, plugins=tuple(one for one in each.plugins if one.name != GangScheduling.name)) for each in config.profiles]
     return replace(config, profiles=tuple(kept))
 
 
 def _admitted_specs(trace: Trace) -> list[Object]:
-    """The spec of each Pod that was given as an object, as an apiserver would store it. Raises ValueError if it would not."""
+    """Return the spec of each Pod object after an apiserver's defaulting and admission. Raises ValueError if a Pod is rejected."""
     from kubesim.cluster.cluster import Cluster  # slow to import
 
     cluster = Cluster(nodes=0, record=False)
     cluster.apply(prerequisites(trace))
-    known: dict[tuple[int, int], Object] = {}
+    admitted: dict[tuple[int, int], Object] = {}
     keys = [(id(obj["spec"]), template) for obj, template in zip(trace.objects or (), trace.template_P.tolist())]
     for key, obj in zip(keys, trace.objects or ()):
         try:
-            if key not in known:
-                known[key] = cluster.apiserver.call(create("pods", obj["metadata"]["namespace"], obj, dryRun=True))["spec"]
+            if key not in admitted:
+                admitted[key] = cluster.apiserver.call(create("pods", obj["metadata"]["namespace"], obj, dryRun=True))["spec"]
         except ApiError as error:
             raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
-    return [known[key] for key in keys]
+    return [admitted[key] for key in keys]

@@ -1,7 +1,7 @@
-"""The formats of public traces. Each module turns its files into the fields of ``trace_rows``.
+"""Readers for the file formats of public job traces. Each converts its format to a table with the fields of ``rows.POD_FIELDS``.
 
-A module has ``matches(content)``, ``read(content, reading)`` and ``FILES``, the names of its jobs' files without suffixes. One whose
-folder may have a list of machines also has ``NODE_FILES`` and ``read_nodes(content, reading)``.
+Every module defines ``matches(content)``, which detects the format, ``read(content, context)``, and ``FILES``, the usual names of its
+job files without suffixes. If the trace comes with a list of machines, it also defines ``NODE_FILES`` and ``read_nodes``.
 """
 
 from kubesim.workload.traces.formats import (

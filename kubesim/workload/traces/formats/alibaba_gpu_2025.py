@@ -1,40 +1,44 @@
-"""Alibaba's inference instances of 2025. An instance is a Pod, and its application is its owner."""
+"""Read Alibaba's 2025 trace of GPU inference instances. Each instance becomes a Pod whose owner is its application.
+
+``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
+have kubesim's standard field names, such as "arrival" and "cpu".
+"""
 
 import numpy as np
 
-from kubesim.workload.traces.formats.common import Jobs, set_labels
-from kubesim.workload.traces.options import Reading
+from kubesim.workload.traces.formats.common import ParsedJobs, set_labels
+from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import Layout, named, skipped, to_frame
+from kubesim.workload.traces.tables.headers import Layout, headers_for, ignored_headers, to_frame
 
-FILES = ("disaggregated_dlrm_trace",)
+FILES = ("disaggregated_dlrm_trace",)  # the usual file names, without suffixes
 COLUMNS = {
     **PODS.columns,
-    **named("name", "instance_sn"),
-    **named("owner", "app_name"),
-    **named("role"),
-    **named("gpu", "gpu_request"),
-    **named("memory", "memory_request", unit="gib"),
-    **named("per_node", "max_instance_per_node"),
-    **skipped(f"{resource}_limit" for resource in ("cpu", "gpu", "rdma", "memory", "disk")),
+    **headers_for("name", "instance_sn"),
+    **headers_for("owner", "app_name"),
+    **headers_for("role"),
+    **headers_for("gpu", "gpu_request"),
+    **headers_for("memory", "memory_request", unit="gib"),
+    **headers_for("per_node", "max_instance_per_node"),
+    **ignored_headers(f"{resource}_limit" for resource in ("cpu", "gpu", "rdma", "memory", "disk")),
 }
-LAYOUT = Layout(COLUMNS | named("rdma", "rdma_request") | named("disk", "disk_request"), PODS.required)
+LAYOUT = Layout(COLUMNS | headers_for("rdma", "rdma_request") | headers_for("disk", "disk_request"), PODS.required)
 
 
 def matches(content: Content) -> bool:
-    """Whether the header is the trace's."""
+    """Return whether the file has the columns of this trace."""
     return content.has_columns("instance_sn", "cpu_request", "creation_time")
 
 
-def read(content: Content, reading: Reading) -> Jobs:
-    """Read the instances. One that ran before the trace began arrives at 0, and one that outlived it never finishes."""
-    frame = to_frame(content.grid(LAYOUT.headers()), LAYOUT, reading.warn, reading.mapped)
+def read(content: Content, context: ReadContext) -> ParsedJobs:
+    """Read the instances. An instance that started before the trace arrives at time 0, and one that outlived the trace never finishes."""
+    frame = to_frame(content.grid(LAYOUT.headers()), LAYOUT, context.warn, context.mapping)
     frame.set("arrival", np.nan_to_num(values.seconds(frame, "arrival")))
     for field, what in (("rdma", "RDMA requests"), ("disk", "disk requests"), ("per_node", "limits of instances per node")):
-        frame.note(frame.numbers(field) > 0, f"{what} are not modelled", reading.warn)
+        frame.warn_about_rows(frame.numbers(field) > 0, f"{what} are not modelled", context.warn)
     if "owner" in frame:
         frame.set("app", frame.texts("owner"))
     set_labels(frame, ("app", "role"))
-    return Jobs(frame)
+    return ParsedJobs(frame)

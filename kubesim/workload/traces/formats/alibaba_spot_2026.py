@@ -1,42 +1,51 @@
-"""Alibaba's high-priority and spot GPU jobs of 2026. A job has a Pod for each worker."""
+"""Read Alibaba's 2026 trace of high-priority and spot GPU jobs. Each job has a Pod for each worker.
+
+``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
+have kubesim's standard field names, such as "arrival" and "cpu".
+"""
 
 import numpy as np
 
 from kubesim.types import Object
-from kubesim.workload.traces.formats.common import Jobs, number_repeats, set_labels
-from kubesim.workload.traces.nodes import frame_nodes
-from kubesim.workload.traces.options import Reading
+from kubesim.workload.traces.formats.common import ParsedJobs, deduplicate_names, set_labels
+from kubesim.workload.traces.nodes import nodes_from_frame
+from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import NODES, PODS
 from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import Layout, named, to_frame
+from kubesim.workload.traces.tables.headers import Layout, headers_for, to_frame
 
-FILES, NODE_FILES = ("job_info_df",), ("node_info_df",)
-COLUMNS = {**named("name", "job_name"), **named("owner", "organization"), **named("instances", "worker_num"), **named("job_type")}
+FILES, NODE_FILES = ("job_info_df",), ("node_info_df",)  # the usual file names, without suffixes
+COLUMNS = {
+    **headers_for("name", "job_name"),
+    **headers_for("owner", "organization"),
+    **headers_for("instances", "worker_num"),
+    **headers_for("job_type"),
+}
 LAYOUT = Layout({**PODS.columns, **COLUMNS}, PODS.required, PODS.fallbacks)
-MACHINES = Layout({**NODES.columns, **named("gpu", "gpu_capacity_num")}, (("cpu",),), NODES.fallbacks, can_map=False)
+MACHINES = Layout({**NODES.columns, **headers_for("gpu", "gpu_capacity_num")}, (("cpu",),), NODES.fallbacks, can_map=False)
 
 
 def matches(content: Content) -> bool:
-    """Whether the header is the job list's."""
+    """Return whether the file has the columns of this trace's list of jobs."""
     return content.has_columns("job_name", "organization", "worker_num")
 
 
-def read(content: Content, reading: Reading) -> Jobs:
+def read(content: Content, context: ReadContext) -> ParsedJobs:
     """Read the jobs. A high-priority job may preempt a spot job."""
-    frame = to_frame(content.grid(LAYOUT.headers()), LAYOUT, reading.warn, reading.mapped)
+    frame = to_frame(content.grid(LAYOUT.headers()), LAYOUT, context.warn, context.mapping)
     if "job_type" in frame and "priority" not in frame:
         frame.require("job_type", np.isin(frame.texts("job_type"), ("HP", "Spot")), "HP or Spot")
         frame.set("priority", (frame.texts("job_type") == "HP").astype(int))
     set_labels(frame, ("job_type",))
-    number_repeats(frame)
-    return Jobs(frame)
+    deduplicate_names(frame)
+    return ParsedJobs(frame)
 
 
-def read_nodes(content: Content, reading: Reading) -> list[Object]:
-    """Return the nodes. Like the jobs, they have no memory."""
-    frame = to_frame(content.grid(MACHINES.headers()), MACHINES, reading.warn)
+def read_nodes(content: Content, context: ReadContext) -> list[Object]:
+    """Return the nodes. The trace does not record their memory, so it is 0 unless the user gives a machine size."""
+    frame = to_frame(content.grid(MACHINES.headers()), MACHINES, context.warn)
     if "memory" not in frame:
-        frame.set("memory", reading.machine.get("memory", 0), "b")
-        if "memory" not in reading.machine:
-            reading.warn(f"{content.name}: the nodes have no memory, so only Pods that request none fit")
-    return frame_nodes(frame)
+        frame.set("memory", context.machine.get("memory", 0), "b")
+        if "memory" not in context.machine:
+            context.warn(f"{content.name}: the nodes have no memory, so only Pods that request none fit")
+    return nodes_from_frame(frame)

@@ -1,4 +1,8 @@
-"""Azure's packing trace of 2020, an SQLite database. A virtual machine is a Pod, and its tenant is its owner."""
+"""Read Azure's 2020 packing trace, an SQLite database. Each virtual machine (VM) becomes a Pod whose owner is its tenant.
+
+``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
+have kubesim's standard field names, such as "arrival" and "cpu".
+"""
 
 from collections.abc import Sequence
 from contextlib import closing
@@ -6,13 +10,13 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.workload.traces.formats.common import Jobs, new_frame
-from kubesim.workload.traces.options import MACHINE, Reading
+from kubesim.workload.traces.formats.common import ParsedJobs, new_frame
+from kubesim.workload.traces.options import MACHINE, ReadContext
 from kubesim.workload.traces.tables.content import SQLITE, Content
 
-FILES = ("packing_trace_zone_a_v1",)
-REQUESTS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime")
-TYPES = ("vmTypeId", "machineId", "core", "memory")
+FILES = ("packing_trace_zone_a_v1",)  # the usual file names, without suffixes
+REQUESTS = ("vmId", "tenantId", "vmTypeId", "priority", "starttime", "endtime")  # the columns of the table of VMs
+TYPES = ("vmTypeId", "machineId", "core", "memory")  # the size of each VM type, as a fraction of each kind of machine that can host it
 ROWS_AT_ONCE = 50_000
 
 
@@ -21,25 +25,27 @@ def matches(content: Content) -> bool:
     return content.raw.startswith(SQLITE)
 
 
-def read(content: Content, reading: Reading) -> Jobs:
-    """Read the requests that one kind of machine can host: that with ``id`` in the machine's size, or else that which hosts the most."""
-    (name, tenant, kind, priority, start, end), types = (table.T for table in _tables(content))
+def read(content: Content, context: ReadContext) -> ParsedJobs:
+    """Read the VMs that one kind of machine can host: the one given by ``--machine id=N``, or else the one that can host the most."""
+    (name, tenant, vm_type, priority, start, end), types = (table.T for table in _tables(content))
     if not len(name) or not types.size:
         raise ValueError(f"{content.name}: there are no requests or no types; expected at least one of each")
-    hosted = {int(each): int(np.isin(kind, types[0][types[1] == each]).sum()) for each in np.unique(types[1])}
-    if (machine := reading.machine.get("id", max(hosted, key=hosted.__getitem__))) not in hosted:
-        raise ValueError(f"{content.name}: there is no machineId {machine}; expected one of {', '.join(map(str, hosted))}")
-    own = types[:, types[1] == machine]
-    own = own[:, np.argsort(own[0])]
-    row = np.minimum(np.searchsorted(own[0], kind), own.shape[1] - 1)
+    type_ids, machine_ids, _, _ = types
+    hosted_counts = {int(each): int(np.isin(vm_type, type_ids[machine_ids == each]).sum()) for each in np.unique(machine_ids)}
+    machine = context.machine.get("id", max(hosted_counts, key=hosted_counts.__getitem__))
+    if machine not in hosted_counts:
+        raise ValueError(f"{content.name}: there is no machineId {machine}; expected one of {', '.join(map(str, hosted_counts))}")
+    hosted_types = types[:, machine_ids == machine]
+    hosted_ids, _, cores, memory = hosted_types[:, np.argsort(hosted_types[0])]  # sorted by vmTypeId
+    row = np.minimum(np.searchsorted(hosted_ids, vm_type), len(hosted_ids) - 1)  # of each VM's type, if the machine hosts it
     arrival = np.maximum(start, 0)  # a negative start is before the trace began
-    columns = {"name": name, "owner": tenant, "priority": (priority == 0).astype(int), "cpu": own[2][row], "memory": own[3][row]}
+    columns = {"name": name, "owner": tenant, "priority": (priority == 0).astype(int), "cpu": cores[row], "memory": memory[row]}
     frame = new_frame(content.name, np.arange(1, len(name) + 1), **columns, arrival=arrival, duration=np.maximum(end - arrival, 0))
     frame.headers |= {"arrival": ("starttime", "d"), "duration": ("endtime", "d"), "cpu": ("core", MACHINE), "memory": ("memory", MACHINE)}
-    reading.warn(f"{content.name}: amounts are those on machineId {machine} (set another with --machine id=N)")
-    reading.warn(f"{content.name}: disk and network requests are not modelled")
-    frame.skip(own[0][row] != kind, f"requests of types that machineId {machine} does not host", reading.warn)
-    return Jobs(frame)
+    context.warn(f"{content.name}: amounts are those on machineId {machine} (set another with --machine id=N)")
+    context.warn(f"{content.name}: disk and network requests are not modelled")
+    frame.skip(hosted_ids[row] != vm_type, f"requests of types that machineId {machine} does not host", context.warn)
+    return ParsedJobs(frame)
 
 
 def _tables(content: Content) -> list[Any]:
@@ -47,7 +53,8 @@ def _tables(content: Content) -> list[Any]:
 
     try:
         with closing(sqlite3.connect(":memory:")) as database:
-            database.deserialize(content.raw[:18] + b"\1\1" + content.raw[20:])  # a database in memory cannot be in WAL mode
+            # Bytes 18 and 19 of the header select the journal mode. Reset them, since a database in memory cannot be in WAL mode.
+            database.deserialize(content.raw[:18] + b"\1\1" + content.raw[20:])
             return [_select(database, columns, content.name) for columns in (REQUESTS, TYPES)]
     except sqlite3.Error as error:
         raise ValueError(f"{content.name}: the database is cut off or damaged: {error}") from None

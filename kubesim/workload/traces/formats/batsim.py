@@ -1,16 +1,20 @@
-"""Batsim's workloads. A job is a gang with a Pod for each whole machine."""
+"""Read the JSON workloads of the Batsim simulator. Each job becomes a gang with one Pod for each machine that it requests.
+
+``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
+have kubesim's standard field names, such as "arrival" and "cpu".
+"""
 
 from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
 
-from kubesim.workload.traces.formats.common import Jobs, Size, lines_of, make_nodes, new_frame
-from kubesim.workload.traces.options import Reading
+from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, lines_of, make_nodes, new_frame
+from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.tables.content import Content
 
-FILES = ()
-DEPTH_MAX = 20  # of profiles within profiles
+FILES = ()  # the format has no usual file name
+DEPTH_MAX = 20  # how deeply profiles (Batsim's descriptions of what a job executes) may be nested
 
 
 def matches(content: Content) -> bool:
@@ -18,8 +22,8 @@ def matches(content: Content) -> bool:
     return isinstance(content.json, dict) and isinstance(content.json.get("jobs"), list) and "profiles" in content.json
 
 
-def read(content: Content, reading: Reading) -> Jobs:
-    """Read the jobs whose profile has a fixed time. Without other nodes, each of the ``nb_res`` machines has one CPU."""
+def read(content: Content, context: ReadContext) -> ParsedJobs:
+    """Read the jobs whose profile has a fixed run time. Unless the user gives a size, each of the ``nb_res`` machines has one CPU."""
     jobs, profiles = content.json["jobs"], content.json["profiles"]
     if not (jobs and all(isinstance(job, dict) for job in jobs) and isinstance(profiles, dict)):
         raise ValueError(f'{content.name}: expected at least one object in "jobs", and an object "profiles"')
@@ -29,24 +33,26 @@ def read(content: Content, reading: Reading) -> Jobs:
     frame.headers |= {field: (key, "") for field, key in keys.items()}
     frame.require("profile", np.array([name in profiles for name in frame.cells["profile"].texts()]), 'a name in "profiles"')
     frame.require("instances", frame.numbers("instances") > 0, "1 or more machines")
-    known: dict[str, float] = {}
-    frame.set("duration", np.array([_seconds(profiles, name, known) for name in frame.cells["profile"].texts()]))
-    frame.skip(np.isnan(frame.numbers("duration")), "jobs whose profile models computation and has no fixed time", reading.warn)
+    seconds_by_profile: dict[str, float] = {}
+    frame.set("duration", np.array([_seconds(profiles, name, seconds_by_profile) for name in frame.cells["profile"].texts()]))
+    frame.skip(np.isnan(frame.numbers("duration")), "jobs whose profile models computation and has no fixed time", context.warn)
     frame.set("time_limit", np.maximum(frame.numbers("time_limit"), 0))
-    millicores = reading.machine.get("cpu", 1000) if reading.needs_nodes else reading.size("cpu", content.name, "res counts machines")
+    millicores = context.machine.get("cpu", 1000) if context.needs_nodes else context.size("cpu", content.name, "res counts machines")
     frame.set("cpu", millicores, "m")
     frame.set("gang", 1)
-    count, size = content.json.get("nb_res"), Size(millicores, reading.machine.get("memory", 0))
-    return Jobs(frame, make_nodes({size: count}, content.name) if reading.needs_nodes and isinstance(count, int) else ())
+    count = content.json.get("nb_res")
+    size = NodeSize(millicores, context.machine.get("memory", 0))
+    return ParsedJobs(frame, make_nodes({size: count}, content.name) if context.needs_nodes and isinstance(count, int) else ())
 
 
-def _seconds(profiles: Mapping[str, Any], name: str, known: dict[str, float], depth: int = 0) -> float:
-    """The time of a delay, or of a sequence of delays; NaN for any other profile."""
-    if name not in known:
+def _seconds(profiles: Mapping[str, Any], name: str, seconds_by_profile: dict[str, float], depth: int = 0) -> float:
+    """Return the run time of a profile that is a delay or a sequence of delays, and NaN for any other. Results are cached."""
+    if name not in seconds_by_profile:
         profile = profiles[name] if isinstance(profiles.get(name), dict) and depth < DEPTH_MAX else {}
-        parts, repeat, delay = profile.get("seq"), profile.get("repeat", profile.get("nb", 1)), profile.get("delay")
+        parts, delay = profile.get("seq"), profile.get("delay")
+        repeat = profile.get("repeat", profile.get("nb", 1))
         if isinstance(parts, list) and isinstance(repeat, int) and "fork" not in str(profile.get("type")).lower():
-            known[name] = repeat * sum(_seconds(profiles, str(part), known, depth + 1) for part in parts)
+            seconds_by_profile[name] = repeat * sum(_seconds(profiles, str(part), seconds_by_profile, depth + 1) for part in parts)
         else:
-            known[name] = delay if isinstance(delay, int | float) else np.nan
-    return known[name]
+            seconds_by_profile[name] = delay if isinstance(delay, int | float) else np.nan
+    return seconds_by_profile[name]

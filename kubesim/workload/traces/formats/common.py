@@ -1,4 +1,7 @@
-"""What several formats share."""
+"""Helpers for the readers of trace formats.
+
+A reader returns a ``Frame``: a table of jobs whose columns are named by kubesim's standard *fields*, such as "arrival" and "cpu".
+"""
 
 import re
 from collections import Counter
@@ -18,24 +21,24 @@ from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.trace import memory_text
 
 
-class Jobs(NamedTuple):
-    """What a format has read."""
+class ParsedJobs(NamedTuple):
+    """The result of a format's ``read`` function: the table of jobs, and the nodes if the file describes them."""
 
     frame: Frame
     nodes: Sequence[Object] = ()
-    is_pod_per_core: bool = False  # a node must then take as many Pods as it has cores
+    is_pod_per_core: bool = False  # each Pod takes one core, so a node must allow as many Pods as it has cores
 
 
-class Size(NamedTuple):
-    """A node."""
+class NodeSize(NamedTuple):
+    """The resources of one node."""
 
     millicores: int = 0
     memory_bytes: int = 0
     gpus: int = 0
 
 
-def make_nodes(counts: Mapping[Size, int], source: str) -> list[Object]:
-    """Return so many Nodes of each size."""
+def make_nodes(counts: Mapping[NodeSize, int], source: str) -> list[Object]:
+    """Return Node objects: for each size, as many as ``counts`` says. ``source`` names the file in errors."""
     if not 0 < (total := sum(counts.values())) <= NODES_MAX:
         raise ValueError(f"{source}: there are {total:,} machines; expected 1 to {NODES_MAX:,}")
     nodes: list[Object] = []
@@ -46,27 +49,27 @@ def make_nodes(counts: Mapping[Size, int], source: str) -> list[Object]:
     return nodes
 
 
-def machines(frame: Frame, millicores: Any, memory_bytes: Any) -> list[Object]:
-    """Return a Node for each distinct "machine" of a table, with the first size that its rows give."""
+def nodes_from_machines(frame: Frame, millicores: Any, memory_bytes: Any) -> list[Object]:
+    """Return a Node for each distinct value of the field "machine", with the first valid size in its rows."""
     rows = np.flatnonzero((millicores > 0) & (memory_bytes > 0))
-    rows = np.sort(rows[np.unique(frame.cells["machine"].coded[0][rows], return_index=True)[1]])
-    return make_nodes(Counter(Size(round(millicores[row]), round(memory_bytes[row])) for row in rows), frame.source)
+    rows = np.sort(rows[np.unique(frame.cells["machine"].factorized[0][rows], return_index=True)[1]])
+    return make_nodes(Counter(NodeSize(round(millicores[row]), round(memory_bytes[row])) for row in rows), frame.source)
 
 
 def new_frame(source: str, lines: Any, **columns: Any) -> Frame:
-    """Return a frame with these values for each field."""
+    """Return a frame whose fields are the keyword arguments. ``lines`` has each row's line number in the file ``source``."""
     cells = {field: Cells.of(each) for field, each in columns.items()}
     return Frame(source, np.asarray(lines), cells, {field: (field, "") for field in columns})
 
 
 def lines_of(text: str, key: str, count: int) -> Any:
-    """Return the line of each of the objects in a JSON text that have a key, or their numbers if the text does not tell."""
+    """Return the line number of each of the ``count`` JSON objects with ``key``. If ``key`` occurs more or less often, return 1, 2, ..."""
     parts = text.split(f'"{key}"')[:-1]
     return np.cumsum([part.count("\n") for part in parts]) + 1 if len(parts) == count else np.arange(1, count + 1)
 
 
 def set_labels(frame: Frame, fields: Iterable[str]) -> None:
-    """Turn some fields into labels of their names."""
+    """Replace each of these fields by a Pod label, with the field's name as its key and the cell as its value."""
 
     def labels(row: Row) -> str:
         pairs = ((field, re.sub(r"[^\w.-]+", "-", text, flags=re.ASCII)[:63].strip("-_.")) for field, text in row.cells.items())
@@ -77,8 +80,8 @@ def set_labels(frame: Frame, fields: Iterable[str]) -> None:
         frame.drop(*found)
 
 
-def number_repeats(frame: Frame) -> None:
-    """Make the names differ, for formats in which an id may come again."""
+def deduplicate_names(frame: Frame) -> None:
+    """Make the job names unique by appending "-again-N" to repeats, for formats in which an id can be reused."""
     if "name" not in frame:
         return
     names, seen = values.names(frame, "name"), Counter[str]()
@@ -89,8 +92,8 @@ def number_repeats(frame: Frame) -> None:
         frame.set("name", names)
 
 
-def extend_limits(frame: Frame, run_seconds: Any, limit_seconds: Any, warn: Any) -> None:
-    """Set the time limits of a log. A job ran for its recorded time, even if its batch system was late to end it."""
+def set_time_limits(frame: Frame, run_seconds: Any, limit_seconds: Any, warn: Any) -> None:
+    """Set the jobs' time limits. Raise a limit that is below the recorded run time, so that the job runs as long as it really did."""
     is_short = (limit_seconds > 0) & (limit_seconds < run_seconds)
-    frame.note(is_short, "the job ran past its time limit, which is raised to its run time", warn)
+    frame.warn_about_rows(is_short, "the job ran past its time limit, which is raised to its run time", warn)
     frame.set("time_limit", np.where(is_short, run_seconds, np.where(limit_seconds > 0, limit_seconds, np.nan)))

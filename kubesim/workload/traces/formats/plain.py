@@ -1,34 +1,38 @@
-"""kubesim's own table, openb's, and any other through a column mapping."""
+"""Read a generic table of jobs: kubesim's own format, Alibaba's openb trace, or any table whose columns the user has mapped to fields.
 
-from kubesim.workload.traces.formats.common import Jobs
-from kubesim.workload.traces.options import Reading
+``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
+have kubesim's standard field names, such as "arrival" and "cpu".
+"""
+
+from kubesim.workload.traces.formats.common import ParsedJobs
+from kubesim.workload.traces.options import ReadContext
 from kubesim.workload.traces.rows import PODS
 from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.headers import refuse_sums, to_frame
+from kubesim.workload.traces.tables.headers import reject_totals_row, to_frame
 
-FILES = ("pods", "openb_pod_list_default")
+FILES = ("pods", "openb_pod_list_default")  # the usual file names, without suffixes
 NODE_FILES = ("nodes", "openb_node_list_all_node")
-TIMES = (("arrival",), ("duration", "end"))
-TIMELESS = PODS._replace(required=tuple(each for each in PODS.required if each not in TIMES))
+TIMES = (("arrival",), ("duration", "end"))  # a table normally needs one field of each group
+TIMELESS = PODS._replace(required=tuple(each for each in PODS.required if each not in TIMES))  # the layout in which they are optional
 
 
 def matches(content: Content) -> bool:
-    """Any table may be one."""
+    """Return whether the content could be a table. This format is tried last."""
     return content.table is not None or (content.is_text and not isinstance(content.json, dict))
 
 
-def read(content: Content, reading: Reading) -> Jobs:
-    """Read the table. It has no header if the mapping names only positions, and the first row has a number at that of the arrival."""
-    titles = {column.field: title for title, column in reading.mapped.columns}
+def read(content: Content, context: ReadContext) -> ParsedJobs:
+    """Read the table. It is taken to have no header if the user maps columns only by position, and its first arrival cell is numeric."""
+    titles = {column.field: title for title, column in context.mapping.columns}
     _, first = content.first_row()
     is_positional = all(map(str.isdecimal, titles.values())) and 1 <= int(titles.get("arrival", 0)) <= len(first)
     if is_positional and first[int(titles["arrival"]) - 1][:1].isdigit():
         grid = content.headless_grid([str(position) for position in range(1, len(first) + 1)])
     else:
         grid = content.grid([*PODS.headers(), *titles.values()])
-    frame = to_frame(grid, PODS if reading.needs_times else TIMELESS, reading.warn, reading.mapped)
-    refuse_sums(frame)
+    frame = to_frame(grid, PODS if context.needs_times else TIMELESS, context.warn, context.mapping)
+    reject_totals_row(frame)
     for field, *others in TIMES:
         if not any(each in frame for each in (field, *others)):
             frame.set(field, 0)
-    return Jobs(frame)
+    return ParsedJobs(frame)

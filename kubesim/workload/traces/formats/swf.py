@@ -1,4 +1,8 @@
-"""The Standard Workload Format of the Parallel Workloads Archive. A job is a gang with a Pod for each processor."""
+"""Read the Standard Workload Format (SWF) of the Parallel Workloads Archive. Each job becomes a gang with one Pod for each processor.
+
+``read_trace`` calls ``matches`` to detect the format, and ``read`` to convert the file to a ``Frame``: a table of jobs whose columns
+have kubesim's standard field names, such as "arrival" and "cpu".
+"""
 
 import re
 from collections import Counter
@@ -8,16 +12,16 @@ import numpy as np
 
 from kubesim.types import Object
 from kubesim.workload.traces.csv_rows import Column, Warn
-from kubesim.workload.traces.formats.common import Jobs, Size, extend_limits, make_nodes, number_repeats, set_labels
-from kubesim.workload.traces.options import MACHINE, Reading
+from kubesim.workload.traces.formats.common import NodeSize, ParsedJobs, deduplicate_names, make_nodes, set_labels, set_time_limits
+from kubesim.workload.traces.options import MACHINE, ReadContext
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import chunked, from_chunks, text_lines
 from kubesim.workload.traces.tables.headers import Layout, to_frame
 
-FILES = ()
-FIELDS = {
+FILES = ()  # the format has no usual file name
+FIELDS = {  # SWF's 18 columns in order, and the field that each fills; None if it is ignored
     "job number": "name",
     "submit time": "arrival",
     "wait time": "recorded_wait",
@@ -38,13 +42,13 @@ FIELDS = {
     "think time": None,
 }
 LAYOUT = Layout({title: field and Column(field) for title, field in FIELDS.items()})  # type: ignore[misc]
-PARTIAL_RUNS = (2, 3, 4)  # statuses of the lines with a part of a job that was preempted
+PARTIAL_RUNS = (2, 3, 4)  # the statuses of lines that describe one partial run of a preempted job
 COMPLETED, CANCELLED = 1, 5
 SINGLE_CORE_NODES_MAX, CORES_PER_NODE = 4096, 64
 
 
 def matches(content: Content) -> bool:
-    """Whether the first line that is no comment has 18 numbers, or the comments are those of the format."""
+    """Return whether the first line that is not a comment has 18 numbers, or the file has SWF's header comments."""
     first = re.search(r"(?m)^[ \t]*[^;\s].*", content.text)
     has_numbers = first is not None and re.fullmatch(r"\s*-?[\d.]+(\s+-?[\d.]+){17}\s*", first[0]) is not None
     return has_numbers or any(re.match(r";\s*(MaxProcs|MaxNodes|MaxJobs):", line) for line in content.head)
@@ -54,43 +58,49 @@ def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
     width = 0  # of the first line
     for number, line in enumerate(text_lines(content.text), 1):
         if cells := line.partition(";")[0].split():
-            if not width and (width := max(len(cells), len(FIELDS))) > len(FIELDS):
-                warn(f"{content.name}:{number}: ignoring what follows the 18th field")
+            if not width:
+                width = max(len(cells), len(FIELDS))
+                if width > len(FIELDS):
+                    warn(f"{content.name}:{number}: ignoring what follows the 18th field")
             if len(cells) != width:
                 raise ValueError(f"{content.name}:{number}: the line has {len(cells)} fields; expected {width} (is the file cut off?)")
             yield number, ["" if cell in ("-1", "-1.0", "-1.00") else cell for cell in cells[: len(FIELDS)]]
 
 
-def read(content: Content, reading: Reading) -> Jobs:
-    """Read the log, and its machine from the header."""
-    grid = from_chunks(chunked(_rows(content, reading.warn)), content.name, " ", list(FIELDS))
-    frame = to_frame(grid, LAYOUT, reading.warn, reading.mapped)
+def read(content: Content, context: ReadContext) -> ParsedJobs:
+    """Read the jobs, and derive the nodes from the header comments."""
+    grid = from_chunks(chunked(_rows(content, context.warn)), content.name, " ", list(FIELDS))
+    frame = to_frame(grid, LAYOUT, context.warn, context.mapping)
     frame.set("cpu", 1)
-    _join_parts(frame, reading.warn)
-    given, status = frame.numbers("instances"), frame.numbers("status")
-    frame.set("instances", np.where(given > 0, given, frame.numbers("asked")))
-    never_started = (frame.numbers("duration") == 0) & ((status == CANCELLED) | (~(given > 0) & (status != COMPLETED)))
-    frame.skip(never_started, "jobs that never started", reading.warn)
+    _merge_partial_runs(frame, context.warn)
+    allocated, status = frame.numbers("instances"), frame.numbers("status")
+    frame.set("instances", np.where(allocated > 0, allocated, frame.numbers("asked")))
+    never_started = (frame.numbers("duration") == 0) & ((status == CANCELLED) | (~(allocated > 0) & (status != COMPLETED)))
+    frame.skip(never_started, "jobs that never started", context.warn)
     has_run = (frame.numbers("duration") >= 0) & (frame.numbers("instances") > 0) & (frame.numbers("arrival") >= 0)
-    frame.skip(~has_run, "jobs without a submit time, a run time or processors", reading.warn)
-    frame.note(frame.numbers("preceding") > 0, "the job's dependency on another is not modelled", reading.warn)
-    extend_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"), reading.warn)
+    frame.skip(~has_run, "jobs without a submit time, a run time or processors", context.warn)
+    frame.warn_about_rows(frame.numbers("preceding") > 0, "the job's dependency on another is not modelled", context.warn)
+    set_time_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"), context.warn)
     frame.set("memory", np.maximum(np.nan_to_num(frame.numbers("memory")), 0), frame.headers["memory"][1] or "kib")
     frame.set("gang", 1)
     set_labels(frame, ("group", "queue", "partition"))
-    number_repeats(frame)
-    return Jobs(frame, _nodes(content.text, frame, reading) if reading.needs_nodes else (), is_pod_per_core=True)
+    deduplicate_names(frame)
+    return ParsedJobs(frame, _nodes(content.text, frame, context) if context.needs_nodes else (), is_pod_per_core=True)
 
 
-def _join_parts(frame: Frame, warn: Warn) -> None:
-    """Under "Preemption: Double", a job has a summary line beside its parts. Under "Yes" it has none, and its first part becomes one."""
+def _merge_partial_runs(frame: Frame, warn: Warn) -> None:
+    """Reduce the partial runs of each preempted job to one row.
+
+    In a log with "Preemption: Double", the job also has a summary line, which is kept. With "Preemption: Yes" it has none, so the run
+    times are added to its first partial run.
+    """
     is_part = np.isin(frame.numbers("status"), PARTIAL_RUNS)
     if not is_part.any():
         return
-    job = frame.cells["name"].coded[0]
+    job = frame.cells["name"].factorized[0]
     frame.skip(is_part & np.isin(job, job[~is_part]), "partial runs of jobs that have a line of their own", warn, are_parts=True)
     parts = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUNS))
-    _, firsts, job = np.unique(frame.cells["name"].coded[0][parts], return_index=True, return_inverse=True)
+    _, firsts, job = np.unique(frame.cells["name"].factorized[0][parts], return_index=True, return_inverse=True)
     duration = frame.numbers("duration").copy()
     duration[parts[firsts]] = np.bincount(job, np.nan_to_num(duration[parts]))
     frame.set("duration", duration, frame.headers["duration"][1])
@@ -98,17 +108,18 @@ def _join_parts(frame: Frame, warn: Warn) -> None:
     frame.skip(is_later, "further parts of preempted jobs, whose run time is added to the first part", warn, are_parts=True)
 
 
-def _nodes(text: str, frame: Frame, reading: Reading) -> list[Object]:
-    """The header's processors, spread over its nodes."""
+def _nodes(text: str, frame: Frame, context: ReadContext) -> list[Object]:
+    """Return nodes that together have the header's ``MaxProcs`` processors, or [] if the header gives no size."""
     found = (re.search(rf";\s*{key}:\s*(\d{{1,9}})", text) for key in ("MaxProcs", "MaxNodes"))
     cores, count = (int(each[1]) if each else 0 for each in found)
-    if not (cores := cores or count):
+    cores = cores or count
+    if not cores:
         return []
     if not 0 < count <= cores or count > SINGLE_CORE_NODES_MAX:  # a job takes any processors, so their grouping changes no wait
         count = cores if cores <= SINGLE_CORE_NODES_MAX else -(-cores // CORES_PER_NODE)
     bytes_per_core = 0 if frame.headers["memory"][1] == MACHINE else int(values.amounts(frame, "memory").max())
-    if bytes_per_core and "memory" not in reading.machine:
-        reading.warn(f"{frame.source}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
+    if bytes_per_core and "memory" not in context.machine:
+        context.warn(f"{frame.source}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
     each, rest = divmod(cores, count)
-    sizes = Counter({each + 1: rest, each: count - rest})
-    return make_nodes({Size(1000 * n, reading.machine.get("memory", n * bytes_per_core)): sizes[n] for n in +sizes}, frame.source)
+    sizes = Counter({each + 1: rest, each: count - rest})  # cores -> number of nodes; ``+sizes`` drops the zero counts
+    return make_nodes({NodeSize(1000 * n, context.machine.get("memory", n * bytes_per_core)): sizes[n] for n in +sizes}, frame.source)

@@ -1,4 +1,4 @@
-"""``Cells``: one column of a table, as it was written."""
+"""``Cells``: compact storage for one unparsed column of a table, such as a CSV trace with millions of rows."""
 
 import re
 from bisect import bisect_right
@@ -12,14 +12,18 @@ import numpy as np
 from kubesim._core.support.columns import decimals
 from kubesim.workload.traces.csv_rows import EMPTY
 
-JOINER = "\0"
+JOINER = "\0"  # separates the cells within a chunk
 CHUNK_ROWS = 512  # few enough that the rows of a chunk never start a garbage collection
 _NUMBER_BYTES = b"0123456789.eE+- \0"
 _BLANK = re.compile(r"\s")
 
 
 class Cells:
-    """Either numbers, with NaN for an empty cell, or text. Text is kept in joined chunks, which take a tenth of the memory of strings."""
+    """A column of either numbers or text.
+
+    Numbers are stored in ``array``, with NaN for an empty cell. Text is stored in ``chunks``: strings of many cells joined by ``JOINER``,
+    which take a tenth of the memory of separate strings.
+    """
 
     def __init__(self, chunks: Sequence[str] = (), array: Any = None) -> None:
         self.chunks, self.array = chunks, array
@@ -47,7 +51,7 @@ class Cells:
         return [0, *accumulate(chunk.count(JOINER) + 1 for chunk in self.chunks)]
 
     def joined(self) -> Iterator[str]:
-        """Yield the cells as text, several at a time."""
+        """Yield the column as chunks of text, even if it stores numbers."""
         if self.array is None:
             yield from self.chunks
         else:
@@ -60,12 +64,12 @@ class Cells:
         return chain.from_iterable(parts)
 
     def has(self, text: str) -> bool:
-        """Whether a cell of text contains this."""
+        """Return whether any text cell contains ``text``."""
         return any(text in chunk for chunk in self.chunks)
 
     @cached_property
-    def plain(self) -> Any:
-        """The cells as floats if each is empty or a number as programs write them; otherwise None."""
+    def as_floats(self) -> Any:
+        """The cells as floats if each is empty (NaN) or a finite number without units or digit grouping; otherwise None."""
         if self.array is not None:
             return None if np.isinf(self.array).any() else self.array.astype(float, copy=False)
         try:
@@ -75,8 +79,8 @@ class Cells:
         return None if np.isinf(numbers).any() else numbers
 
     @cached_property
-    def coded(self) -> tuple[Any, list[str]]:
-        """The distinct texts, with "" for an empty cell, and the index of each cell among them."""
+    def factorized(self) -> tuple[Any, list[str]]:
+        """The column as (codes, texts): ``texts`` has the distinct cells, with "" for an empty one, and ``codes`` indexes it per row."""
         if self.array is not None:
             numbers, codes = np.unique(self.array, return_inverse=True)
             texts = list(map(_text, numbers.tolist()))
@@ -94,6 +98,8 @@ class Cells:
 
 
 class _Index(dict[str, int]):
+    """A dict that assigns the next number to each new key."""
+
     def __missing__(self, text: str) -> int:
         self[text] = len(self)
         return len(self) - 1

@@ -1,4 +1,8 @@
-"""``Content``: what a table's source holds, once it is unpacked and before its format is known."""
+"""``Content``: the first stage of reading a table, such as a trace of jobs.
+
+It loads and decompresses a file, a folder of parts, or a table in memory. Format readers then inspect it to detect their format, and
+split it into a ``Grid`` (a header and columns of unparsed cells).
+"""
 
 import io
 import re
@@ -23,21 +27,27 @@ from kubesim.workload.traces.tables.grid import Grid, from_memory, split_csv, te
 BYTES_MAX = 2 << 30
 HEAD_CHARACTERS = 1 << 16
 SEPARATORS = ",;\t|"
-TITLE_LINES_MAX = 50
-ZIP, PARQUET, SQLITE = b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"
+TITLE_LINES_MAX = 50  # how many lines are searched for the header, since titles may precede it
+ZIP, PARQUET, SQLITE = b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"  # the magic bytes at the start of each file type
 DAMAGED = "the compressed data is cut off or damaged"
 _PARQUET_PART = re.compile(r"(part[-._].*|[0-9a-f]{32}-\d+)\.parquet")
 _PART = re.compile(r"part-\d+-of-\d+\.csv")
 
 
 @lru_cache(maxsize=1024)
-def key(header: str) -> str:
-    """Return a header without its case and punctuation."""
+def header_key(header: str) -> str:
+    """Normalise a header for comparison, by removing its case and punctuation."""
     return re.sub(r"[\W_]+", "", header.lower())
 
 
 class Content:
-    """A file, a folder of its parts, or a table in memory. Every attribute raises ValueError with its name if the content is unfit."""
+    """The loaded data of one source. Methods and properties raise ValueError, with the source's name, if the data is malformed.
+
+    Attributes:
+        name: The source's name, for messages.
+        raw: The decompressed bytes of a file. They are released once ``text`` has been read.
+        table: The columns, if the source is not text but a Parquet file or a table in memory. Also set for a JSON list of rows.
+    """
 
     def __init__(self, source: Source) -> None:
         is_file = isinstance(source, str | Path)
@@ -51,7 +61,7 @@ class Content:
 
     @cached_property
     def text(self) -> str:
-        """The text, with LF line ends; empty for what is not text."""
+        """The decoded text, with LF line endings; empty if the source is not text."""
         if not self.is_text:
             return ""
         text, self.raw = decode(self.raw, self.name).replace(JOINER, "\ufffd"), b""
@@ -61,12 +71,12 @@ class Content:
 
     @cached_property
     def head(self) -> list[str]:
-        """The first lines."""
+        """The first lines of the text, up to ``TITLE_LINES_MAX``."""
         return [line.rstrip("\n") for line in islice(text_lines(self.text[:HEAD_CHARACTERS]), TITLE_LINES_MAX)]
 
     @cached_property
     def json(self) -> Any:
-        """The value of a JSON file, the values of one with a value on each line, or None for another kind of file."""
+        """The parsed JSON, a list of the values of a JSON Lines file, or None if the text is not JSON."""
         if not re.match(r'\s*(\{\s*"|\[\s*\{)', self.text):
             return None
         try:
@@ -77,28 +87,28 @@ class Content:
             raise ValueError(f"{self.name}:{error.lineno}: {error.msg}; expected complete JSON") from None
 
     @cached_property
-    def _candidates(self) -> dict[tuple[int, str], set[str]]:
-        """The keys that each early line has as a header, by its index and a separator."""
+    def _header_candidates(self) -> dict[tuple[int, str], set[str]]:
+        """For each (line index, separator) in ``head``, the normalised column names if that line were the header."""
         if self.table is None and isinstance(self.json, list):
             self.table = from_memory(self.json, self.name)
         if self.table is not None:
-            return {(0, ","): set(map(key, self.table.header))}
+            return {(0, ","): set(map(header_key, self.table.header))}
         splits = ((index, each, line) for index, line in enumerate(self.head) for each in SEPARATORS if each in line or each == ",")
-        return {(index, separator): set(map(key, line.split(separator, 1000))) for index, separator, line in splits}
+        return {(index, separator): set(map(header_key, line.split(separator, 1000))) for index, separator, line in splits}
 
     def has_columns(self, *headers: str) -> bool:
-        """Whether a header names all these columns."""
-        keys = set(map(key, headers))
-        return any(keys <= found for found in self._candidates.values())
+        """Return whether any of the first lines is a header with all these columns."""
+        keys = set(map(header_key, headers))
+        return any(keys <= found for found in self._header_candidates.values())
 
-    def header_place(self, known: Collection[str]) -> tuple[int, str]:
-        """Return the index and the separator of the early line that names the most of these columns."""
-        keys = set(map(key, known))
-        return max(self._candidates, key=lambda each: len(keys & self._candidates[each]), default=(0, ","))
+    def find_header(self, known: Collection[str]) -> tuple[int, str]:
+        """Return the index and the separator of the line in ``head`` that has the most of the ``known`` column names."""
+        keys = set(map(header_key, known))
+        return max(self._header_candidates, key=lambda each: len(keys & self._header_candidates[each]), default=(0, ","))
 
     def grid(self, known: Collection[str]) -> Grid:
-        """Return the table below the line that names the most of these columns."""
-        skipped, separator = self.header_place(known)
+        """Return the table whose header is the line that has the most of the ``known`` column names."""
+        skipped, separator = self.find_header(known)
         return self.table or split_csv(self.text, self.name, separator, skipped)
 
     def first_row(self) -> tuple[str, list[str]]:
@@ -108,7 +118,7 @@ class Content:
         return separator, [cell.strip(' "') for cell in line.split(separator)]
 
     def headless_grid(self, header: Sequence[str]) -> Grid:
-        """Return the table of a file without a header."""
+        """Return the table of a file that has no header line, with ``header`` as its column names."""
         return split_csv(self.text, self.name, self.first_row()[0], 0, header)
 
 
@@ -155,15 +165,15 @@ def _load(path: str | Path, name: str) -> bytes:
 def _read(path: str | Path) -> bytes:
     try:
         if path == STDIN:
-            return _bounded(sys.stdin.buffer, "<stdin>") if hasattr(sys.stdin, "buffer") else sys.stdin.read().encode()
+            return _read_limited(sys.stdin.buffer, "<stdin>") if hasattr(sys.stdin, "buffer") else sys.stdin.read().encode()
         with Path(path).expanduser().open("rb") as file:
-            return _bounded(file, str(path))
+            return _read_limited(file, str(path))
     except OSError as error:
         raise ValueError(f"{source_name(path)}: cannot be read: {error.strerror}") from None
 
 
-def _bounded(file: Any, name: str) -> bytes:
-    """The content of a file, decompressed."""
+def _read_limited(file: Any, name: str) -> bytes:
+    """Read and decompress a file. Raises ValueError if it is damaged or exceeds ``BYTES_MAX``."""
     content = io.BytesIO()
     try:
         for chunk in compression.chunks(file):
@@ -177,8 +187,8 @@ def _bounded(file: Any, name: str) -> bytes:
 
 
 def _unpacked(raw: bytes, name: str) -> bytes:
-    """The content of an archive with one file."""
-    for _ in range(2):  # as in a ZIP file with a .tar.gz
+    """If ``raw`` is a ZIP or tar archive, return the content of its only file. Otherwise return it unchanged."""
+    for _ in range(2):  # archives may be nested once, such as a .tar.gz in a ZIP file
         if not raw.startswith(ZIP) and raw[257:262] != b"ustar":
             break
         import lzma
@@ -187,7 +197,7 @@ def _unpacked(raw: bytes, name: str) -> bytes:
 
         try:
             with _opened(raw, name) as file:
-                raw = _bounded(file, name)
+                raw = _read_limited(file, name)
         except (OSError, EOFError, RuntimeError, zlib.error, lzma.LZMAError, tarfile.TarError, zipfile.BadZipFile) as error:
             raise ValueError(f"{name}:1: {DAMAGED}: {error}") from None
     return raw
@@ -200,13 +210,13 @@ def _opened(raw: bytes, name: str) -> Iterator[IO[bytes]]:
 
     if raw.startswith(ZIP):
         with zipfile.ZipFile(io.BytesIO(raw)) as archive:
-            yield archive.open(_only([each.filename for each in archive.infolist() if not each.is_dir()], name))
+            yield archive.open(_only_member([each.filename for each in archive.infolist() if not each.is_dir()], name))
     else:
         with tarfile.open(fileobj=io.BytesIO(raw)) as tar:
-            yield tar.extractfile(_only([each.name for each in tar if each.isfile()], name)) or io.BytesIO()
+            yield tar.extractfile(_only_member([each.name for each in tar if each.isfile()], name)) or io.BytesIO()
 
 
-def _only(members: Sequence[str], name: str) -> str:
+def _only_member(members: Sequence[str], name: str) -> str:
     if "[Content_Types].xml" in members or "mimetype" in members:
         raise ValueError(f"{name}: this is a spreadsheet's workbook; expected CSV, as which it can be saved")
     members = [each for each in members if not re.search(r"(?i)(^|/)(\.[^/]|__MACOSX|readme|licen[sc]e)", each)]
@@ -215,7 +225,7 @@ def _only(members: Sequence[str], name: str) -> str:
     return members[0]
 
 
-def _arrow(module: str, name: str) -> Any:
+def _import_arrow(module: str, name: str) -> Any:
     try:
         return import_module(module)
     except ImportError:
@@ -223,14 +233,14 @@ def _arrow(module: str, name: str) -> Any:
 
 
 def _parquet(source: bytes | list[Path], name: str) -> Grid:
-    arrow = _arrow("pyarrow", name)
+    arrow = _import_arrow("pyarrow", name)
     try:
         if isinstance(source, bytes):
-            file = _arrow("pyarrow.parquet", name).ParquetFile(arrow.BufferReader(source))
+            file = _import_arrow("pyarrow.parquet", name).ParquetFile(arrow.BufferReader(source))
             count, read = file.metadata.num_rows, file.read
         else:
             folders = {"partitioning": "hive", "partition_base_dir": str(Path(name).expanduser())}
-            dataset = _arrow("pyarrow.dataset", name).dataset(list(map(str, source)), format="parquet", **folders)
+            dataset = _import_arrow("pyarrow.dataset", name).dataset(list(map(str, source)), format="parquet", **folders)
             count, read = dataset.count_rows(), dataset.to_table
         if count > ROWS_MAX:
             raise ValueError(f"{name}: there are {count:,} rows; expected 1 to {ROWS_MAX:,}")

@@ -1,4 +1,8 @@
-"""``Frame``: the columns of a table by the field that each fills. Conversions work on whole columns, or once per distinct cell."""
+"""``Frame``: a table of jobs or nodes whose columns are named by *field*: kubesim's standard name, such as "arrival" or "cpu".
+
+The reader of a trace format builds a frame and adjusts it, and ``builder.build`` converts it to a ``Trace``. For speed, conversions work
+on whole columns, or once per distinct cell. Errors and warnings name the file and line.
+"""
 
 import dataclasses
 from collections.abc import Callable, Sequence
@@ -11,11 +15,20 @@ from kubesim.workload.traces.csv_rows import EMPTY, Row, Warn
 from kubesim.workload.traces.tables.cells import Cells
 
 T = TypeVar("T")
-WORK_FIELDS = ("arrival", "start", "end", "duration", "cpu", "gpu", "instances", "nodes")
+WORK_FIELDS = (
+    "arrival",
+    "start",
+    "end",
+    "duration",
+    "cpu",
+    "gpu",
+    "instances",
+    "nodes",
+)  # these determine a job's core-hours and GPU-hours
 
 
-class Skipped(NamedTuple):
-    """Rows that a format has left out. ``frame`` has their ``WORK_FIELDS``; it is None if other rows count their work."""
+class SkippedRows(NamedTuple):
+    """Rows that a format's reader has left out. ``frame`` has their ``WORK_FIELDS``, or is None if other rows include their work."""
 
     reason: str
     rows: int
@@ -24,17 +37,17 @@ class Skipped(NamedTuple):
 
 @dataclass
 class Frame:
-    """``headers`` has each field's header as it was written, and the unit of a bare number in it."""
+    """The unparsed columns of a table, by field."""
 
-    source: str
-    lines: Any  # of each row, in the file
+    source: str  # the file name, for messages
+    lines: Any  # the line number of each row
     cells: dict[str, Cells]
-    headers: dict[str, tuple[str, str]]
+    headers: dict[str, tuple[str, str]]  # field -> (the header as written, the unit of a bare number)
     decimal_mark: str = "."  # "" when the file does not show which it uses
-    point_may_group: bool = False
-    others: "Frame | None" = None  # by header, with all rows of the file: the columns that say nothing about a job's Pods
-    origins: Any = None  # the row of ``others`` for each row; None while they are the same
-    skipped: list[Skipped] = dataclasses.field(default_factory=list)
+    point_may_group: bool = False  # whether "." may be a thousands separator
+    others: "Frame | None" = None  # the file's extra columns, by header and with all original rows; a queue's rank function may read them
+    origins: Any = None  # each row's index in ``others``; None until rows are removed or reordered
+    skipped: list[SkippedRows] = dataclasses.field(default_factory=list)
 
     def __len__(self) -> int:
         return len(self.lines)
@@ -47,19 +60,19 @@ class Frame:
         return f"{self.source}:{self.lines[row]}"
 
     def row(self, row: int, texts: dict[str, str] | None = None) -> Row:
-        """Return one row, or a row in its place with only these cells."""
+        """Return the row with this index. If ``texts`` is given, it replaces the row's cells."""
         texts = {field: cells[row] for field, cells in self.cells.items()} if texts is None else texts
         cells = {field: text for field, text in texts.items() if text.lower() not in EMPTY}
         return Row(self.place(row), cells, self.headers, self.decimal_mark, self.point_may_group)
 
     def require(self, field: str, is_valid: Any, expected: str) -> None:
-        """Raise the error for the first row that is not valid."""
+        """Raise ValueError for the first row at which the array ``is_valid`` is false. The message names ``field`` and ``expected``."""
         if not is_valid.all():
             raise self.row(int(is_valid.argmin())).error(field, expected)
 
     def distinct(self, fields: Sequence[str], convert: Callable[[Row], T]) -> tuple[Any, list[T]]:
-        """Convert each distinct combination of some fields once, the earliest first. Return each row's index among the results too."""
-        columns = {field: self.cells[field].coded for field in fields if field in self}
+        """Call ``convert`` once for each distinct combination of ``fields``. Return each row's index in the results, and the results."""
+        columns = {field: self.cells[field].factorized for field in fields if field in self}
         codes, firsts = combinations([codes for codes, _ in columns.values()], len(self))
         texts = ({field: values[each[row]] for field, (each, values) in columns.items()} for row in firsts)
         return codes, [convert(self.row(row, cells)) for row, cells in zip(firsts, texts)]
@@ -69,11 +82,11 @@ class Frame:
         codes, results = self.distinct(fields, convert)
         return np.array(results, dtype)[codes]
 
-    def plain(self, field: str) -> Any:
-        """Return a column as floats, or None unless its cells can be read without regard to the file's conventions."""
+    def as_floats(self, field: str) -> Any:
+        """Return a column as floats if it has only simple numbers. Return None if it must be parsed cell by cell."""
         cells = self.cells[field]
         may_group = self.decimal_mark == "," or (not self.decimal_mark and self.point_may_group)
-        return None if may_group and cells.has(".") else cells.plain
+        return None if may_group and cells.has(".") else cells.as_floats
 
     def numbers(self, field: str) -> Any:
         """Return a column as floats, with NaN for an empty cell or an absent column. Raises ValueError for other text."""
@@ -85,15 +98,15 @@ class Frame:
 
         if field not in self:
             return np.full(len(self), np.nan)
-        return self.convert([field], number) if (values := self.plain(field)) is None else values
+        return self.convert([field], number) if (values := self.as_floats(field)) is None else values
 
     def texts(self, field: str) -> Any:
         """Return a column as an array of strings, with "" for an empty cell or an absent column."""
-        codes, texts = self.cells[field].coded if field in self else (np.zeros(len(self), int), [""])
+        codes, texts = self.cells[field].factorized if field in self else (np.zeros(len(self), int), [""])
         return np.array(texts, object)[codes]
 
     def set(self, field: str, values: Any, unit: str = "") -> None:
-        """Fill a field with a value for each row, or with one for all."""
+        """Set a field to a sequence with a value for each row, or to one scalar for all rows."""
         self.cells[field] = Cells.of(np.full(len(self), values) if np.isscalar(values) else values)
         self.headers[field] = (self.headers.get(field, (field,))[0], unit)
 
@@ -108,26 +121,32 @@ class Frame:
         self.origins = rows if self.origins is None else self.origins[rows]
         self.lines, self.cells = self.lines[rows], {field: cells.take(rows) for field, cells in self.cells.items()}
 
-    def note(self, is_found: Any, what: str, warn: Warn) -> None:
-        """Warn about some rows, naming the first."""
+    def warn_about_rows(self, is_found: Any, what: str, warn: Warn) -> None:
+        """Warn about the rows at which the array ``is_found`` is true, if any, with their count and the line of the first."""
         if is_found.any():
             warn(f"{self.place(is_found.argmax())}: {what} ({is_found.sum():,} of {len(self):,} rows)")
 
     def skip(self, is_skipped: Any, what: str, warn: Warn, *, are_parts: bool = False) -> None:
-        """Remove some rows with a warning. ``are_parts``: other rows count their work. Raises ValueError if none is left."""
+        """Remove the rows at which the array ``is_skipped`` is true, with a warning. Raises ValueError if no row would remain.
+
+        ``are_parts`` means that the rows are parts of other jobs, so their work is not counted as left out.
+        """
         if is_skipped.all():
             raise ValueError(f"{self.source}: there are only {what}; expected at least one job that ran")
-        self.note(is_skipped, f"leaving out {what}", warn)
+        self.warn_about_rows(is_skipped, f"leaving out {what}", warn)
         if is_skipped.any():
             rows = np.flatnonzero(is_skipped)
             cells = {name: self.cells[name].take(rows) for name in WORK_FIELDS if name in self and not are_parts}
             part = replace(self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), others=None, skipped=[])
-            self.skipped.append(Skipped(what, len(rows), None if are_parts else part))
+            self.skipped.append(SkippedRows(what, len(rows), None if are_parts else part))
             self.keep(np.flatnonzero(~is_skipped))
 
 
 def combinations(columns: Sequence[Any], count: int) -> tuple[Any, list[int]]:
-    """Number the distinct rows of some columns of small integers in order of appearance. Return the numbers, and each one's first row."""
+    """Number the distinct rows of ``columns``, which are arrays of ``count`` small non-negative integers, in order of first appearance.
+
+    Return the number of each row, and the index of the first row that has each number.
+    """
     keys = np.zeros(count, np.int64)
     for column in columns:
         keys = keys * (int(column.max(initial=0)) + 1) + column

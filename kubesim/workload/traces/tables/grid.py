@@ -1,4 +1,8 @@
-"""Split CSV as people and spreadsheets save it: any usual separator, a title above the header, blank rows, repeated headers."""
+"""Split CSV text, or a table in memory, into a ``Grid``: a header and columns of unparsed cells.
+
+The CSV reader tolerates what people and spreadsheets write: any common separator, a title above the header, blank rows, comments and
+repeated headers. It works on chunks of rows, so that a large file never exists as one string per cell.
+"""
 
 import csv
 import io
@@ -20,28 +24,28 @@ _TOTAL = re.compile(rf"{_TOTALS}(:.*| .*)?")
 
 
 class _Columns(NamedTuple):
-    """Rows of one width, as each column's joined cells."""
+    """A chunk of rows of equal width, stored as one string per column with the cells joined by ``JOINER``."""
 
     joined: list[str]
 
 
 Rows = list[list[str]]
-Chunk = tuple[Any, Rows | _Columns]  # the line of each row, and its cells
+Chunk = tuple[Any, Rows | _Columns]  # the line number of each row, and the rows' cells
 
 
 class Grid(NamedTuple):
-    """A table before its headers are understood."""
+    """A table whose headers have not been interpreted yet."""
 
-    source: str
+    source: str  # the file name, for messages
     header: Sequence[str]
     header_line: int
     columns: Sequence[Cells]
-    lines: Any
+    lines: Any  # the line number of each row
     separator: str = ","
 
 
 def text_lines(text: str, first: int = 0) -> Iterator[str]:
-    """Yield the lines of a text with their ends, from a position on, without holding them all."""
+    """Yield the lines of ``text`` from the offset ``first`` on, with their line endings, without building a list of them all."""
 
     def blocks() -> Iterator[Iterable[str]]:
         start = first
@@ -59,7 +63,10 @@ def split_csv(text: str, source: str, separator: str, skipped: int, header: Sequ
 
 
 def _text_chunks(text: str, source: str, separator: str, skipped: int) -> Iterator[Chunk]:
-    """Regular lines are split by compiled code. From the first quote on, a row may have several lines."""
+    """Yield the rows in chunks.
+
+    Regular lines are split by fast Cython code. From the first chunk with a quote on, ``csv`` is used, since a row may then span lines.
+    """
     read = partial(csv.reader, delimiter=separator, skipinitialspace=True, strict=True)
     start, _ = skip_lines(text, 0, skipped)
     while start < len(text):
@@ -80,7 +87,7 @@ def _as_rows(rows: Rows | _Columns) -> Rows:
 
 
 def _as_columns(rows: Rows | _Columns) -> tuple[list[str], int]:
-    """The joined columns that all rows have, and the length of the longest row."""
+    """Return the joined cells of each column that all rows have, and the length of the longest row."""
     if isinstance(rows, _Columns):
         return rows.joined, len(rows.joined)
     return list(map(JOINER.join, zip(*rows))), max(map(len, rows), default=0)
@@ -93,19 +100,19 @@ def _csv_chunks(reader: Any, source: str, skipped: int) -> Iterator[Chunk]:
         try:
             rows.extend(islice(reader, CHUNK_ROWS))
         except csv.Error as error:
-            raise ValueError(f"{source}:{first + sum(map(_height, rows))}: {error}; expected CSV with balanced quotes") from None
+            raise ValueError(f"{source}:{first + sum(map(_line_count, rows))}: {error}; expected CSV with balanced quotes") from None
         if not rows:
             return
         is_one_line_each = skipped + reader.line_num + 1 == first + len(rows)
-        yield first + (np.arange(len(rows)) if is_one_line_each else np.cumsum([0, *map(_height, rows[:-1])])), rows
+        yield first + (np.arange(len(rows)) if is_one_line_each else np.cumsum([0, *map(_line_count, rows[:-1])])), rows
 
 
-def _height(cells: list[str]) -> int:
+def _line_count(cells: list[str]) -> int:
     return 1 + sum(cell.count("\n") for cell in cells)
 
 
 def chunked(rows: Iterable[tuple[int, list[str]]]) -> Iterator[Chunk]:
-    """Group numbered rows for ``from_chunks``."""
+    """Group (line number, cells) pairs into chunks for ``from_chunks``."""
     rows = iter(rows)
     while chunk := list(islice(rows, CHUNK_ROWS // 2)):
         yield np.array([line for line, _ in chunk]), [cells for _, cells in chunk]
@@ -117,17 +124,18 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     if header is None:
         header_line, header, chunks = _take_header(chunks, source)
     width, chunks = _width(header, chunks)
-    unusual = re.compile(rf"\0\s*+(?:[\0#]|(?:{_TOTALS}|{re.escape(header[0])})[\0:\s])")  # first cells that need a closer look
+    # Matches a first cell that may indicate a blank row, a comment, totals or a repeated header. Its chunk is then checked row by row.
+    suspect_first_cell = re.compile(rf"\0\s*+(?:[\0#]|(?:{_TOTALS}|{re.escape(header[0])})[\0:\s])")
     columns: list[list[str]] = [[] for _ in range(width)]
     lines = []
-    for numbers, rows in chunks:
+    for line_numbers, rows in chunks:
         joined, longest = _as_columns(rows)
-        if not len(joined) == width == longest or unusual.search(f"\0{joined[0]}\0"):
-            numbers, rows = _data_rows(numbers, _as_rows(rows), source, header, width)
+        if len(joined) != width or longest != width or suspect_first_cell.search(f"\0{joined[0]}\0"):
+            line_numbers, rows = _data_rows(line_numbers, _as_rows(rows), source, header, width)
             joined, _ = _as_columns(rows)
         for column, chunk in zip(columns, joined):
             column.append(chunk)
-        lines.append(numbers)
+        lines.append(line_numbers)
     all_lines = np.concatenate([np.zeros(0, int), *lines])
     return checked(Grid(source, header[:width], header_line, list(map(Cells, columns)), all_lines, separator))
 
@@ -137,7 +145,10 @@ def _named_width(header: Sequence[str]) -> int:
 
 
 def _width(header: Sequence[str], chunks: Iterator[Chunk]) -> tuple[int, Iterator[Chunk]]:
-    """Unnamed last columns count if the first rows all have them. Otherwise a cell there has been pushed out by a stray separator."""
+    """Return the number of columns, and the chunks.
+
+    Trailing columns without a header count only if all of the first rows have them. Otherwise, a cell there is due to a stray separator.
+    """
     if header[-1]:
         return len(header), chunks
     first = list(islice(chunks, 2))
@@ -150,26 +161,28 @@ def _is_blank(cells: list[str]) -> bool:
 
 
 def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], Iterator[Chunk]]:
-    for numbers, chunk in chunks:
+    for line_numbers, chunk in chunks:
         for index, row in enumerate(rows := _as_rows(chunk)):
             if not _is_blank(cells := [cell.strip() for cell in row]):
-                return int(numbers[index]), cells, chain([(numbers[index + 1 :], rows[index + 1 :])], chunks)
+                return int(line_numbers[index]), cells, chain([(line_numbers[index + 1 :], rows[index + 1 :])], chunks)
     raise ValueError(f"{source}: there are no rows; expected a header and at least one row")
 
 
-def _data_rows(numbers: Any, rows: Rows, source: str, header: Sequence[str], width: int) -> Chunk:
-    kept, named_width = [], _named_width(header)
+def _data_rows(line_numbers: Any, rows: Rows, source: str, header: Sequence[str], width: int) -> Chunk:
+    """Return the rows without blank rows, comments and repeated headers, padded to ``width``. Raises ValueError for a bad row."""
+    kept = []
+    named_width = _named_width(header)
     for index, row in enumerate(rows):
         cells = [cell.strip() for cell in row]
         if _is_blank(cells) or cells == header:
             continue
         if _TOTAL.fullmatch(first := next(filter(None, cells))):
-            raise ValueError(f"{source}:{numbers[index]}: {first!r} looks like a totals row; remove it, or rename it if it is data")
+            raise ValueError(f"{source}:{line_numbers[index]}: {first!r} looks like a totals row; remove it, or rename it if it is data")
         if any(cells[width:]) or len(cells) < named_width:
             hint = "quote a cell that contains the separator" if len(cells) > width else "it is cut off, or lacks an empty cell's separator"
-            raise ValueError(f"{source}:{numbers[index]}: the row has {len(cells)} cells; expected {width} ({hint})")
+            raise ValueError(f"{source}:{line_numbers[index]}: the row has {len(cells)} cells; expected {width} ({hint})")
         kept.append(index)
-    return numbers[kept], [rows[index][:width] + [""] * (width - len(rows[index])) for index in kept]
+    return line_numbers[kept], [rows[index][:width] + [""] * (width - len(rows[index])) for index in kept]
 
 
 def checked(grid: Grid) -> Grid:
@@ -183,20 +196,20 @@ def checked(grid: Grid) -> Grid:
 
 def from_memory(table: Any, source: str = "<rows>") -> Grid:
     """Return the grid of a DataFrame, an Arrow table, columns by name, or rows by column name."""
-    if hasattr(table, "column_names"):
-        named = [(name, column.to_numpy()) for name, column in zip(table.column_names, table.columns)]
-    elif hasattr(table, "iloc"):
-        named = [(name, column.to_numpy()) for name, column in table.items()]
+    if hasattr(table, "column_names"):  # pyarrow
+        named_columns = [(name, column.to_numpy()) for name, column in zip(table.column_names, table.columns)]
+    elif hasattr(table, "iloc"):  # pandas
+        named_columns = [(name, column.to_numpy()) for name, column in table.items()]
     elif hasattr(table, "to_dict") or (isinstance(table, Mapping) and all(np.ndim(values) == 1 for values in table.values())):
-        named = [(name, np.asarray(values) if hasattr(values, "dtype") else values) for name, values in _as_dict(table).items()]
+        named_columns = [(name, np.asarray(values) if hasattr(values, "dtype") else values) for name, values in _as_dict(table).items()]
     else:
         rows = list(table) if isinstance(table, Iterable) else [table]
         if not all(isinstance(row, Mapping) for row in rows):
             raise ValueError(f"{source}: expected a path, a DataFrame, or dicts from column name to value")
-        named = [(name, [row.get(name) for row in rows]) for name in dict.fromkeys(name for row in rows for name in row)]
-    if len(lengths := {len(values) for _, values in named}) > 1:
+        named_columns = [(name, [row.get(name) for row in rows]) for name in dict.fromkeys(name for row in rows for name in row)]
+    if len(lengths := {len(values) for _, values in named_columns}) > 1:
         raise ValueError(f"{source}: the columns have from {min(lengths):,} to {max(lengths):,} values; expected equally many")
-    header, columns = [str(name) for name, _ in named], [Cells.of(values) for _, values in named]
+    header, columns = [str(name) for name, _ in named_columns], [Cells.of(values) for _, values in named_columns]
     return checked(Grid(source, header, 0, columns, np.arange(1, max(lengths, default=0) + 1)))
 
 

@@ -1,4 +1,8 @@
-"""From the headers of a table to fields: known names, a user's mapping, and columns that must not be ignored."""
+"""Match the headers of a table to *fields*, kubesim's standard column names such as "arrival" and "cpu".
+
+``to_frame`` turns a ``Grid`` (columns by position) into a ``Frame`` (columns by field). It applies the user's column mapping first, and
+then the headers that the format's ``Layout`` lists. Unknown columns cause a warning, or an error if they look like resource requests.
+"""
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -11,7 +15,7 @@ import numpy as np
 
 from kubesim.workload.traces.csv_rows import Column, Warn, decimal_mark
 from kubesim.workload.traces.tables.cells import Cells
-from kubesim.workload.traces.tables.content import key
+from kubesim.workload.traces.tables.content import header_key
 from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import Grid
 
@@ -20,18 +24,20 @@ MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu",
 UNKNOWN_COLUMNS = "ignoring unknown columns: "
 _EXTENDED = re.compile(r"\S+\.\S+/\S+")
 _TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
-_AMOUNT = "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size)"
-_DEMANDS = {
+_FILLER_WORDS = (  # words that may surround the name of a resource in a header
+    "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size)"
+)
+_REQUEST_HEADERS = {  # field -> a pattern for the words in a header that suggest this field
     "gpu": r"v?gpus?|accelerators?|cards",
     "cpu": r"v?cpus?|cores?|cpucores|procs?|processors?",
     "memory": r"(?:mem|memory|ram)(?:[kmgt]i?b|bytes)?",
     "instances": r"instances?|inst|replicas?|workers?|tasks|pods|nodes?|hosts|machines|servers|parallelism|worldsize",
 }
-_NOT_COUNTS = frozenset(("node", "instance", "worker", "replica", "inst"))  # alone, these name one
+_NOT_COUNTS = frozenset(("node", "instance", "worker", "replica", "inst"))  # as a whole header, these are identifiers, not counts
 
 
 class Layout(NamedTuple):
-    """What the headers of one kind of table mean."""
+    """The known headers of one kind of table, and the field that each supplies."""
 
     columns: Columns
     required: Sequence[Sequence[str]] = ()  # the table needs a column for one field of each group
@@ -43,28 +49,28 @@ class Layout(NamedTuple):
         return [*self.columns, *self.fallbacks]
 
 
-class Mapped(NamedTuple):
-    """A user's mapping: what some headers (or positions from 1) mean, and which to ignore."""
+class ColumnMapping(NamedTuple):
+    """A user's column mapping. Columns are identified by header, or by position counted from 1."""
 
     columns: Sequence[tuple[str, Column]] = ()
-    ignored: Sequence[str] = ()
+    ignored: Sequence[str] = ()  # the columns to skip without a warning
 
 
-def to_frame(grid: Grid, layout: Layout, warn: Warn, mapped: Mapped = Mapped()) -> Frame:  # noqa: B008
-    """Return the columns of a grid by field. Raises ValueError with the header's line."""
-    place = f"{grid.source}:{grid.header_line}"
-    chosen = {column.field: (_find(grid, title, place), column) for title, column in mapped.columns}
-    taken = {index for index, _ in chosen.values()} | {_find(grid, title, place) for title in mapped.ignored}
-    found = chosen | _match(grid.header, layout, taken, set(chosen), place)
-    _require(found, layout, grid, place)
-    silent = {key(title) for title, column in layout.columns.items() if column is None}
+def to_frame(grid: Grid, layout: Layout, warn: Warn, mapping: ColumnMapping = ColumnMapping()) -> Frame:  # noqa: B008
+    """Return the columns of a grid by field. Raises ValueError, with the header's line, for missing, duplicate or suspect columns."""
+    where = f"{grid.source}:{grid.header_line}"
+    user_columns = {column.field: (_column_index(grid, title, where), column) for title, column in mapping.columns}
+    taken = {index for index, _ in user_columns.values()} | {_column_index(grid, title, where) for title in mapping.ignored}
+    found = user_columns | _match_layout(grid.header, layout, taken, set(user_columns), where)
+    _check_required(found, layout, grid, where)
+    silent = {header_key(title) for title, column in layout.columns.items() if column is None}
     used = taken | {index for index, _ in found.values()}
-    if ignored := [index for index, title in enumerate(grid.header) if title and index not in used and key(title) not in silent]:
+    if ignored := [index for index, title in enumerate(grid.header) if title and index not in used and header_key(title) not in silent]:
         for index in ignored:
-            _refuse_demand(grid.header[index], grid.columns[index], found, layout, place)
-        warn(f"{place}: {UNKNOWN_COLUMNS}{', '.join(repr(grid.header[index]) for index in ignored)}")
+            _reject_unknown_request(grid.header[index], grid.columns[index], found, layout, where)
+        warn(f"{where}: {UNKNOWN_COLUMNS}{', '.join(repr(grid.header[index]) for index in ignored)}")
     if unnamed := [index + 1 for index in range(1, len(grid.header)) if index not in used and _is_unnamed_data(grid, index)]:
-        warn(f"{place}: ignoring columns without a header, at these positions: {', '.join(map(str, unnamed))}")
+        warn(f"{where}: ignoring columns without a header, at these positions: {', '.join(map(str, unnamed))}")
     cells = {field: grid.columns[index] for field, (index, _) in found.items()}
     headers = {field: (grid.header[index], column.unit) for field, (index, column) in found.items()}
     frame = Frame(grid.source, grid.lines, cells, headers, _decimal_mark(cells, grid.separator), grid.separator == ";")
@@ -77,16 +83,16 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapped: Mapped = Mapped()) 
     return frame
 
 
-def without_columns(warnings: Iterable[str], used: Collection[str]) -> list[str]:
-    """Return the warnings, with these columns no longer named as ignored."""
+def drop_ignored_column_warnings(warnings: Iterable[str], used: Collection[str]) -> list[str]:
+    """Return the warnings, with the ``used`` columns removed from each list of ignored columns. A list left empty is dropped."""
     found = []
     for warning in warnings:
-        place, mark, listed = warning.partition(UNKNOWN_COLUMNS)
-        rest = f"{listed}, "
+        where, mark, column_list = warning.partition(UNKNOWN_COLUMNS)
+        rest = f"{column_list}, "
         for title in used:
             rest = rest.replace(f"{title!r}, ", "")
         if rest or not mark:
-            found.append(place + mark + rest.removesuffix(", "))
+            found.append(where + mark + rest.removesuffix(", "))
     return found
 
 
@@ -94,81 +100,87 @@ def _is_unnamed_data(grid: Grid, index: int) -> bool:
     return not grid.header[index] and any(grid.columns[index].texts())
 
 
-def _find(grid: Grid, title: str, place: str) -> int:
-    for titles, wanted in ((grid.header, title), (list(map(key, grid.header)), key(title))):
+def _column_index(grid: Grid, title: str, where: str) -> int:
+    for titles, wanted in ((grid.header, title), (list(map(header_key, grid.header)), header_key(title))):
         if wanted in titles:
             return titles.index(wanted)
     if title.isdecimal() and 1 <= int(title) <= len(grid.header):
         return int(title) - 1
-    raise ValueError(f"{place}: there is no column {title!r}; expected one of {', '.join(grid.header)!r:.300}")
+    raise ValueError(f"{where}: there is no column {title!r}; expected one of {', '.join(grid.header)!r:.300}")
 
 
-def _match(header: Sequence[str], layout: Layout, taken: set[int], given: set[str], place: str) -> dict[str, tuple[int, Column]]:
-    by_key = {key(title): column for title, column in layout.columns.items()}
+def _match_layout(header: Sequence[str], layout: Layout, taken: set[int], given: set[str], where: str) -> dict[str, tuple[int, Column]]:
+    """Return the (column index, ``Column``) of each field that the layout matches, except ``taken`` columns and ``given`` fields."""
+    by_key = {header_key(title): column for title, column in layout.columns.items()}
     free = {index: title for index, title in enumerate(header) if index not in taken}
     found: dict[str, tuple[int, Column]] = {}
     for index, title in free.items():
-        column = by_key.get(key(title), Column(title.lower()) if _EXTENDED.fullmatch(title) else None)
+        column = by_key.get(header_key(title), Column(title.lower()) if _EXTENDED.fullmatch(title) else None)
         if column is not None and column.field not in given:
             if column.field in found:
                 other = header[found[column.field][0]]
-                raise ValueError(f"{place}: columns {other!r} and {title!r} both give the {column.field}; expected one")
+                raise ValueError(f"{where}: columns {other!r} and {title!r} both give the {column.field}; expected one")
             found[column.field] = index, column
-    indices = {key(title): index for index, title in free.items()}
+    indices = {header_key(title): index for index, title in free.items()}
     for title, column in layout.fallbacks.items():
-        if column is not None and column.field not in given and key(title) in indices:
-            found.setdefault(column.field, (indices[key(title)], column))
+        if column is not None and column.field not in given and header_key(title) in indices:
+            found.setdefault(column.field, (indices[header_key(title)], column))
     return found
 
 
-def _require(found: Mapping[str, Any], layout: Layout, grid: Grid, place: str) -> None:
+def _check_required(found: Mapping[str, Any], layout: Layout, grid: Grid, where: str) -> None:
     for group in layout.required:
         if found.keys().isdisjoint(group):
             if any(_TIMESTAMP.search(title) for title in grid.header):
-                hint = ", or columns by position, such as --column arrival=4" * layout.can_map
-                raise ValueError(f"{place}: this row has a timestamp; expected a header first (for sacct, leave out --noheader){hint}")
+                hint = ", or columns by position, such as --column arrival=4" if layout.can_map else ""
+                raise ValueError(f"{where}: this row has a timestamp; expected a header first (for sacct, leave out --noheader){hint}")
             names = ", ".join(_titles(layout.columns, group) or _titles(layout.fallbacks, group) or group[:1])
-            hint = f". If this is no known format, name the column: --column {group[0]}=HEADER (columns= in Python)" * layout.can_map
-            raise ValueError(f"{place}: column {group[0]!r} is missing from {', '.join(grid.header)!r:.200}; expected one of {names}{hint}")
+            hint = ""
+            if layout.can_map:
+                hint = f". If this is no known format, name the column: --column {group[0]}=HEADER (columns= in Python)"
+            raise ValueError(f"{where}: column {group[0]!r} is missing from {', '.join(grid.header)!r:.200}; expected one of {names}{hint}")
 
 
 def _titles(columns: Columns, fields: Sequence[str]) -> list[str]:
     return [title for title, column in columns.items() if column and column.field in fields]
 
 
-def _refuse_demand(title: str, cells: Cells, found: Mapping[str, Any], layout: Layout, place: str) -> None:
-    """Ignoring what a job asks for, or how many Pods it has, would give wrong figures that look right."""
-    pattern = f"{_AMOUNT}*(?:{{}}){_AMOUNT}*(?:per(?:node|instance|worker))?"
-    field = next((field for field, words in _DEMANDS.items() if re.fullmatch(pattern.format(words), key(title))), None)
-    if field is None or field in found or key(title) in _NOT_COUNTS or (field == "instances" and found.keys() & {"nodes", "count"}):
+def _reject_unknown_request(title: str, cells: Cells, found: Mapping[str, Any], layout: Layout, where: str) -> None:
+    """Raise ValueError if an unknown column looks like a resource request or a number of Pods that no other column supplies.
+
+    Ignoring such a column would give results that are wrong but look plausible.
+    """
+    pattern = f"{_FILLER_WORDS}*(?:{{}}){_FILLER_WORDS}*(?:per(?:node|instance|worker))?"
+    field = next((field for field, words in _REQUEST_HEADERS.items() if re.fullmatch(pattern.format(words), header_key(title))), None)
+    if field is None or field in found or header_key(title) in _NOT_COUNTS or (field == "instances" and found.keys() & {"nodes", "count"}):
         return
     harmless = ("", "0", "0.0", *(("1", "1.0") if field == "instances" else ()))
-    if not any(text[0].isdigit() or text[0] == "." for text in cells.coded[1] if text not in harmless):
+    if not any(text[0].isdigit() or text[0] == "." for text in cells.factorized[1] if text not in harmless):
         return
     if not layout.can_map:
         target = "count or pods" if field == "instances" else field
-        raise ValueError(f"{place}: column {title!r} looks like an amount, but is unknown; rename it to {target}, or remove it")
+        raise ValueError(f"{where}: column {title!r} looks like an amount, but is unknown; rename it to {target}, or remove it")
     options = [f"--column {field}={title}"]
     if field == "instances":
         options = [f"{options[0]} if the requests are those of each Pod", f"--column nodes={title} if they are a gang's totals"]
     advice = ", ".join([*options, f"or --column ignore={title}"])
-    raise ValueError(f"{place}: column {title!r} looks like demand, but is unknown; pass {advice} (columns= in Python)")
+    raise ValueError(f"{where}: column {title!r} looks like demand, but is unknown; pass {advice} (columns= in Python)")
 
 
 def _decimal_mark(cells: Mapping[str, Cells], separator: str) -> str:
     columns = [column for field, column in cells.items() if field != "name"]
-    is_open = separator == ";" or any(column.has(",") or _groups_with_points(column) for column in columns)
-    if not is_open:
+    may_use_commas = separator == ";" or any(column.has(",") or _groups_with_points(column) for column in columns)
+    if not may_use_commas:
         return "."
-    return decimal_mark({text for column in columns if column.has(".") or column.has(",") for text in column.coded[1]})
+    return decimal_mark({text for column in columns if column.has(".") or column.has(",") for text in column.factorized[1]})
 
 
 def _groups_with_points(column: Cells) -> bool:
-    return column.has(".") and column.plain is None and any(re.search(r"\.\d{3}\.", chunk) for chunk in column.chunks)
+    return column.has(".") and column.as_floats is None and any(re.search(r"\.\d{3}\.", chunk) for chunk in column.chunks)
 
 
-def refuse_sums(frame: Frame) -> None:
-    """Refuse an unlabelled totals row: a last row whose every number is the sum of its column."""
+def reject_totals_row(frame: Frame) -> None:
+    """Raise ValueError if the last row is an unlabelled totals row, in which each number is the sum of the cells above it."""
     last = frame.row(len(frame) - 1)
     totals = {field: float(total) for field in last.cells if field != "name" and (total := last.number(field))}
     if len(frame) > 3 and len(totals) > 1 and all(isclose(_sum(frame, field), 2 * total, rel_tol=1e-12) for field, total in totals.items()):
@@ -176,15 +188,15 @@ def refuse_sums(frame: Frame) -> None:
 
 
 def _sum(frame: Frame, field: str) -> float:
-    values = frame.plain(field)
+    values = frame.as_floats(field)
     return float(np.nansum(frame.convert([field], lambda row: row.number(field)) if values is None else values))
 
 
-def named(field: str, *headers: str, unit: str = "") -> dict[str, Column | None]:
-    """Return the entries of a ``Layout`` for the headers of one field."""
+def headers_for(field: str, *headers: str, unit: str = "") -> dict[str, Column | None]:
+    """Return the entries of a ``Layout`` that map each of ``headers`` to ``field``. The default header is the field's name."""
     return dict.fromkeys(headers or (field,), Column(field, unit))
 
 
-def skipped(headers: Iterable[str]) -> dict[str, Column | None]:
-    """Return the entries of a ``Layout`` for columns that say nothing about demand."""
+def ignored_headers(headers: Iterable[str]) -> dict[str, Column | None]:
+    """Return the entries of a ``Layout`` for columns that are ignored without a warning."""
     return dict.fromkeys(headers)

@@ -1,7 +1,7 @@
-"""Whole columns as times, amounts and names.
+"""Convert whole columns of a table (a ``Frame``) to arrays of times, amounts, integers and names.
 
-Columns as programs write them are converted by numpy. Any other, and any with a bad cell, goes through ``trace_cells``, which defines
-the result and the messages.
+Each function has a fast path that converts a regular column with numpy. Any other column, including one with a bad cell, is converted
+cell by cell by ``traces/cells.py``, which defines the results and the error messages.
 """
 
 import re
@@ -15,9 +15,9 @@ from kubesim.workload.traces.csv_rows import Row
 from kubesim.workload.traces.tables.cells import JOINER, Cells
 from kubesim.workload.traces.tables.frame import Frame
 
-MISSING = np.iinfo(np.int64).min
+MISSING = np.iinfo(np.int64).min  # the time of an empty cell
 TIME_NS_MAX = 2**62  # later times are clipped to it
-DIGITS = 15  # that a float holds
+DIGITS = 15  # the significant decimal digits of a float
 _TIMESTAMP = r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d{1,6})?"
 _NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789-\0"
 
@@ -31,7 +31,7 @@ def times_ns(frame: Frame, field: str) -> Any:
 
     if field not in frame:
         return np.full(len(frame), MISSING)
-    values, unit_ns = frame.plain(field), trace_cells.TIME_UNITS.get(frame.headers[field][1] or "s", 0)
+    values, unit_ns = frame.as_floats(field), trace_cells.TIME_UNITS.get(frame.headers[field][1] or "s", 0)
     if values is not None and unit_ns and not ((values < 0) | (values >= TIME_NS_MAX / unit_ns)).any():
         return np.where(np.isnan(values), MISSING, _scaled(np.nan_to_num(values), unit_ns))
     stamps = _timestamps(frame.cells[field])
@@ -39,18 +39,18 @@ def times_ns(frame: Frame, field: str) -> Any:
 
 
 def _scaled(values: Any, unit_ns: int) -> Any:
-    """Multiply as the written decimals would, without the float's error in the last digits."""
+    """Convert to nanoseconds as exact decimal arithmetic would, by rounding away the digits beyond a float's precision."""
     whole = np.floor(values)
     step = 10 ** max(len(str(int(values.max(initial=0)))) + len(str(unit_ns)) - 1 - DIGITS, 0)
     return whole.astype(np.int64) * unit_ns + np.rint((values - whole) * (unit_ns / step)).astype(np.int64) * step
 
 
 def _timestamps(cells: Cells) -> Any:
-    """ISO timestamps that all have the same offset, or None."""
+    """Return a column of ISO timestamps as nanoseconds since 1970. Return None unless all are valid and have the same UTC offset."""
     first = re.search(rf"{_TIMESTAMP}(Z|([+-])([01]\d):([0-5]\d))?", cells.chunks[0]) if cells.chunks else None
     if first is None:
         return None
-    suffix = first[1] or ""
+    suffix, sign, offset_hours, offset_minutes = first.groups("")
     chunk_pattern = re.compile(rf"(?:(?:{_TIMESTAMP}{re.escape(suffix)})?\0)*+")
     if not all(chunk_pattern.fullmatch(chunk + JOINER) for chunk in cells.chunks):
         return None
@@ -58,7 +58,7 @@ def _timestamps(cells: Cells) -> Any:
         stamps = np.concatenate([np.array(chunk.replace(suffix, "").split(JOINER), "datetime64[us]") for chunk in cells.chunks])
     except ValueError:
         return None
-    offset_us = int(f"{first[2]}1") * (60 * int(first[3]) + int(first[4])) * 60_000_000 if first[2] else 0
+    offset_us = int(f"{sign}1") * (60 * int(offset_hours) + int(offset_minutes)) * 60_000_000 if sign else 0
     times_us = np.clip(stamps.astype(np.int64), -TIME_NS_MAX // 1000, TIME_NS_MAX // 1000 + 1)
     return np.where(np.isnat(stamps), MISSING, (times_us - offset_us) * 1000)
 
@@ -73,7 +73,7 @@ def amounts(frame: Frame, field: str) -> Any:
     """Return "cpu" in millicores or "memory" in bytes; 0 for an empty cell or an absent column."""
     if field not in frame:
         return np.zeros(len(frame), np.int64)
-    values, unit = frame.plain(field), frame.headers[field][1]
+    values, unit = frame.as_floats(field), frame.headers[field][1]
     value_of = quantity.milli_value if field == "cpu" else quantity.value
     if values is not None:
         exact = np.nan_to_num(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
@@ -88,7 +88,7 @@ def integers(frame: Frame, field: str, low: int, high: int, default: int = 0) ->
     """Return whole numbers, with the default for an empty cell or an absent column."""
     if field not in frame:
         return np.full(len(frame), default)
-    if (values := frame.plain(field)) is not None:
+    if (values := frame.as_floats(field)) is not None:
         values = np.nan_to_num(values, nan=default)
         if ((low <= values) & (values <= high) & (values % 1 == 0)).all():
             return values.astype(np.int64)
@@ -97,14 +97,15 @@ def integers(frame: Frame, field: str, low: int, high: int, default: int = 0) ->
 
 def is_empty(frame: Frame, field: str) -> Any:
     """Return whether each cell is empty."""
-    return frame.texts(field) == "" if (values := frame.plain(field)) is None else np.isnan(values)
+    return frame.texts(field) == "" if (values := frame.as_floats(field)) is None else np.isnan(values)
 
 
 def names(frame: Frame, field: str) -> list[str]:
     """Return the cells as object names."""
     found: list[str] = []
     for chunk in frame.cells[field].joined():
-        text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")  # so that "--" shows every misplaced dash and empty name
+        # Surround each name with dashes. An empty name, or a leading, trailing or double dash, then shows up as "--".
+        text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")
         cells = text[3:-3].split("-\0-")
         is_valid = text.isascii() and not text.encode().translate(None, _NAME_BYTES) and "--" not in text and max(map(len, cells)) <= 63
         if not is_valid:

@@ -1,4 +1,8 @@
-"""The metrics that a user adds to ``compare``."""
+"""Validate and evaluate the custom metrics that a user passes as ``compare(metrics=...)``.
+
+A custom metric is a function from a run's ``Results`` to a number. It may have a direction, which states whether lower or higher
+values are better.
+"""
 
 from collections.abc import Callable, Mapping
 from math import isfinite
@@ -10,14 +14,14 @@ from kubesim.results import Results
 from kubesim.results.metrics import HIGHER, LOWER, METRICS, NEITHER, RESOURCE_METRICS
 
 Measure = Callable[[Results], float | None]
-OwnMetric = Measure | tuple[Measure, Literal["lower", "higher"]]
-OwnMetrics = dict[str, tuple[Measure, int]]  # with the direction that is better
-DIRECTIONS = "directions"  # the column of the runs that has them
-RESERVED = ("variant", "seed", "error", "mode", "mode_reason", "details", "warnings", "owners", DIRECTIONS)
+CustomMetric = Measure | tuple[Measure, Literal["lower", "higher"]]
+CustomMetrics = dict[str, tuple[Measure, int]]  # name -> (function, direction: LOWER, HIGHER or NEITHER)
+DIRECTIONS = "directions"  # the column of the table of runs that stores each custom metric's direction
+RESERVED = ("variant", "seed", "error", "mode", "mode_reason", "details", "warnings", "owners", DIRECTIONS)  # columns of that table
 
 
-def read_metrics(metrics: Mapping[str, OwnMetric] | None) -> OwnMetrics:
-    """Return each metric's function and direction. Raises ValueError."""
+def read_metrics(metrics: Mapping[str, CustomMetric] | None) -> CustomMetrics:
+    """Return each metric's function and direction. Raises ValueError for an invalid name, function or direction."""
     if not isinstance(metrics, Mapping | None):
         raise ValueError(f"metrics is {metrics!r}; expected a dict from name to a function of a run's Results")
     found = {}
@@ -32,12 +36,15 @@ def read_metrics(metrics: Mapping[str, OwnMetric] | None) -> OwnMetrics:
     return found
 
 
-def measure(metrics: OwnMetrics, results: Results) -> dict[str, object]:
-    """Return the columns that the metrics add to a run. Raises ValueError for a value that is no number."""
+def measure(metrics: CustomMetrics, results: Results) -> dict[str, object]:
+    """Evaluate the metrics on one run, and return the columns to add to its row. Raises ValueError if a value is not a number."""
     values: dict[str, object] = {}
     for name, (function, _) in metrics.items():
         value: object = function(results)
         if not isinstance(value, Real | None):
             raise ValueError(f"the metric {name} is {value!r:.60}; expected a number or None")
-        values[name] = None if value is None or not isfinite(value) else int(value) if isinstance(value, Integral) else float(value)
+        if value is None or not isfinite(value):
+            values[name] = None
+        else:
+            values[name] = int(value) if isinstance(value, Integral) else float(value)
     return values | ({DIRECTIONS: {name: better for name, (_, better) in metrics.items()}} if metrics else {})
