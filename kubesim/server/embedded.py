@@ -87,7 +87,7 @@ class Embedded:
         self._process = Process(Flags(nodes=str(nodes), seed=seed, time=time, cluster=options, **values), manifests)
         self._loop: asyncio.AbstractEventLoop
         self._startup: concurrent.futures.Future[None] = concurrent.futures.Future()
-        self._client_closers: list[Callable[[], object]] = []
+        self._clients: list[Callable[[], object]] = []  # the ``close`` method of each HTTP client
         self._operators: list[Any] = []  # ServedKopf objects; that class cannot be imported unless kopf is installed
         self._thread = threading.Thread(target=self._run, name="kubesim", daemon=True)
         self._thread.start()
@@ -176,7 +176,7 @@ class Embedded:
         if not hasattr(self, "_client"):
             self._client = Client.of(self.kubeconfig)
             self._forbid_in_server_thread(self._client, "request")
-            self._client_closers.append(self._client.close)
+            self._clients.append(self._client.close)
         return self._client
 
     @property
@@ -187,7 +187,7 @@ class Embedded:
 
             self._api_client = config.new_client_from_config(str(self.kubeconfig))
             self._forbid_in_server_thread(self._api_client, "call_api")
-            self._client_closers.append(self._api_client.close)
+            self._clients.append(self._api_client.close)
         return self._api_client
 
     def kubeconfig_for(self, user: str, groups: Sequence[str] = ("system:masters",)) -> Path:
@@ -334,9 +334,9 @@ class Embedded:
 
     def close(self) -> None:
         """Stop the server and its thread. Can be called twice."""
-        for close in self._client_closers:
+        for close in self._clients:
             close()
-        self._client_closers = []
+        self._clients = []
         if self._thread.is_alive():
             if self._has_controllers:
                 self.call(self._process.supervisor.close)
