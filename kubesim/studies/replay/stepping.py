@@ -43,7 +43,7 @@ class SteppedReplay(Branching):
         >>> while decision is not None:
         ...     decision = stepped.step(decision.feasible.nonzero()[0][-1])
         >>> stepped.results().pods["node"]
-        ['node-2', 'node-2']
+        ['node-3', 'node-3']
     """
 
     def __init__(
