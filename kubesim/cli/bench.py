@@ -1,4 +1,7 @@
-"""``kubesim bench scheduling``: scheduler_perf workloads, each in a process of its own, as a table or as JSON."""
+"""``kubesim bench scheduling``: measure the scheduler on workloads in the format of Kubernetes' scheduler_perf benchmark.
+
+If several workloads are selected, each runs in a subprocess, so that its peak memory is measured separately.
+"""
 
 import gc
 import json
@@ -17,8 +20,8 @@ from kubesim.cli.progress import peak_memory_bytes
 from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings
 
 SCALE_MAX = 1000
-HEAD = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "with API", "p50 µs", "p99 µs", "MB", "digest")
-Row = dict[str, Any]
+COLUMNS = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "with API", "p50 µs", "p99 µs", "MB", "digest")
+Row = dict[str, Any]  # the measurements of one workload, as ``--json`` prints them
 
 
 @click.group()
@@ -61,7 +64,7 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
         raise BadInput(f"--scale is {settings['scale']}; expected a number above 0, at most {SCALE_MAX}")
     if settings["batch"] < 1:
         raise BadInput(f"--batch is {settings['batch']}; expected 1 or more")
-    cases = _read(path, workload)
+    cases = _read_cases(path, workload)
     names = [f"{case.name}/{size.name}" for case in cases for size in case.workloads]
     if not names or len(set(names)) < len(names):
         raise BadInput(f"{path}: expected at least one workload, and a different name for each")
@@ -72,28 +75,32 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
     if not chosen:
         wanted = f'"{workload}"' + (f" with the labels {labels}" if labels else "")
         raise BadInput(f"there is no workload {wanted}; expected one of {', '.join(names)}")
-    with click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen) as each:
-        rows = [_measure(*pair, **settings) if len(chosen) == 1 else _in_process(*pair, path, **settings) for pair in each]
+    with click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen) as pairs:
+        if len(chosen) == 1:
+            rows = [_measure(case, size, **settings) for case, size in pairs]
+        else:
+            rows = [_measure_in_subprocess(case, size, path, **settings) for case, size in pairs]
     if not any(rows):
         raise BadInput("none of the workloads can run")
-    _report([row for row in rows if row], as_json)
+    _print_results([row for row in rows if row], as_json)
 
 
-def _read(path: str | None, workload: str) -> list[Any]:
+def _read_cases(path: str | None, workload: str) -> list[Any]:
     """Read the valid test cases. An invalid case is an error if ``workload`` names it, and otherwise a warning."""
     from kubesim.workload.scheduler_perf.cases import read_cases, shipped
 
-    refused: dict[str, list[Any]] = {}
+    problems_by_case: dict[str, list[Any]] = {}
     with bad_input():
-        cases = [case for each in ([Path(path)] if path is not None else shipped()) for case in read_cases(each, refused)]
-    for name, problems in refused.items():
+        files = [Path(path)] if path is not None else shipped()
+        cases = [case for file in files for case in read_cases(file, problems_by_case)]
+    for name, problems in problems_by_case.items():
         if workload == name or workload.startswith(f"{name}/"):
             raise BadInput("\n".join(map(str, problems)))
         print_warnings([] if workload else [f"skipped {name}: {problem}" for problem in problems])
     return cases
 
 
-def _report(rows: list[Row], as_json: bool) -> None:
+def _print_results(rows: list[Row], as_json: bool) -> None:
     from kubesim.report import Section
     from kubesim.report.units import counted
 
@@ -103,30 +110,33 @@ def _report(rows: list[Row], as_json: bool) -> None:
     if as_json:
         print_json(rows)
     else:
-        answer = f"Scheduled {sum(row['scheduled'] for row in rows):,} Pods in {counted(len(rows), 'workload')}."
-        print_report(answer, [Section("", HEAD, list(map(_cells, rows)))])
-    wrong = [f"{row['workload']}: {problem}" for row in rows for problem in row["problems"]]
-    if wrong:
-        raise click.ClickException("\n".join(wrong))
+        summary = f"Scheduled {sum(row['scheduled'] for row in rows):,} Pods in {counted(len(rows), 'workload')}."
+        print_report(summary, [Section("", COLUMNS, list(map(_table_cells, rows)))])
+    problems = [f"{row['workload']}: {problem}" for row in rows for problem in row["problems"]]
+    if problems:
+        raise click.ClickException("\n".join(problems))
 
 
-def _in_process(case: Any, size: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
+def _measure_in_subprocess(case: Any, size: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
     """Run one workload in a new process, to measure its memory alone. If it cannot run, warn and return an empty result."""
     name = f"{case.name}/{size.name}"
-    options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None] + ["--cpu"] * is_cpu
+    options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None]
+    if is_cpu:
+        options.append("--cpu")
     command = [sys.executable, "-m", "kubesim", "bench", "scheduling", "--json", *options, "--", name]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode == BadInput.exit_code:
-        print_warnings([f"skipped {done.stderr.removeprefix('kubesim: ').strip()}"])
+    completed = subprocess.run(command, capture_output=True, text=True, check=False)
+    if completed.returncode == BadInput.exit_code:
+        print_warnings([f"skipped {completed.stderr.removeprefix('kubesim: ').strip()}"])
         return {}
-    if not done.stdout:
-        click.echo(done.stderr or f"kubesim: {name}: the process ended with status {done.returncode}\n", err=True, nl=False)
-        raise click.exceptions.Exit(max(done.returncode, 1))
-    row: Row = json.loads(done.stdout)[0]
+    if not completed.stdout:
+        click.echo(completed.stderr or f"kubesim: {name}: the process ended with status {completed.returncode}\n", err=True, nl=False)
+        raise click.exceptions.Exit(max(completed.returncode, 1))
+    row: Row = json.loads(completed.stdout)[0]
     return row
 
 
 def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: bool) -> Row:
+    """Run the workload ``size`` of the test case ``case`` in this process, and return its measurements."""
     from kubesim.scheduler import SchedulerConfig
     from kubesim.workload.scheduler_perf.run import FEATURE_GATES, run
 
@@ -162,7 +172,7 @@ def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: 
     }
 
 
-def _cells(row: Row) -> tuple[Any, ...]:
+def _table_cells(row: Row) -> tuple[Any, ...]:
     rate, latency = row["pods_per_second"], row["latency_microseconds"]
     return (
         row["workload"],

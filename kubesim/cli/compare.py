@@ -1,4 +1,7 @@
-"""``kubesim compare``: one workload under several schedulers or on several sets of nodes."""
+"""``kubesim compare``: run one workload under several schedulers, batch queues, autoscalers or sets of nodes.
+
+The options give a list of choices for each of three axes: scheduler, queue and nodes. Every combination of choices is a variant.
+"""
 
 from collections.abc import Sequence
 from itertools import product
@@ -12,7 +15,7 @@ from kubesim.cli.errors import BadInput, Interrupted
 from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
 
 DEFAULT = "default"
-Choices = list[tuple[str, dict[str, Any]]]  # names, with their arguments of Cluster
+Choices = list[tuple[str, dict[str, Any]]]  # the choices of one axis, each as (display name, keyword arguments of Cluster)
 
 
 @click.command()
@@ -75,9 +78,11 @@ def compare(
 
     try:
         with shared.bad_input():
-            node_sets = _autoscaled(_node_sets(counts, node_files), autoscalers, shared.flag_values(flags))
-            variants = _variants(_schedulers(configs, plugins), _queues(queues), node_sets)
-            comparison = run_comparison(variants, executor=workers or dask, **_sources(workload), **shared.cluster_arguments(), **options)
+            node_sets = _with_autoscalers(_node_choices(counts, node_files), autoscalers, shared.flag_values(flags))
+            variants = _variants(_scheduler_choices(configs, plugins), _queue_choices(queues), node_sets)
+            comparison = run_comparison(
+                variants, executor=workers or dask, **_split_trace_and_manifests(workload), **shared.cluster_arguments(), **options
+            )
     except KeyboardInterrupt:
         hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
         raise Interrupted(f"interrupted; {hint}") from None
@@ -93,7 +98,7 @@ def compare(
     return int(any(comparison.runs["error"]))
 
 
-def _sources(workload: Sequence[str]) -> dict[str, Any]:
+def _split_trace_and_manifests(workload: Sequence[str]) -> dict[str, Any]:
     from kubesim.workload.traces.reading import is_trace
 
     traces = list(filter(is_trace, workload))
@@ -102,33 +107,35 @@ def _sources(workload: Sequence[str]) -> dict[str, Any]:
     return {"trace": traces[0] if traces else None, "manifests": [source for source in workload if source not in traces]}
 
 
-def _names(files: Sequence[str]) -> list[str]:
+def _short_names(files: Sequence[str]) -> list[str]:
+    """Return the stem of each file, or its whole path if several files have the same stem."""
     stems = [Path(file.removesuffix(".gz")).stem for file in files]
     return [stem if stems.count(stem) == 1 else file for stem, file in zip(stems, files)]
 
 
-def _schedulers(configs: Sequence[str], plugins: Sequence[str]) -> Choices:
+def _scheduler_choices(configs: Sequence[str], plugins: Sequence[str]) -> Choices:
+    """Return a choice for each configuration file, and one for each plugin that no configuration enables."""
     from kubesim.scheduler import scheduler_config
     from kubesim.studies.plugins import load_plugin
 
     classes = [load_plugin(spec) for spec in plugins]
     choices: Choices = []
-    for name, file in zip(_names(configs), configs):
+    for name, file in zip(_short_names(configs), configs):
         config = scheduler_config(None if file == DEFAULT else file, classes)
-        named = [plugin for plugin in classes if config and config.enables(plugin.name)]
-        choices.append((name, shared.scheduler_arguments(config, named)))
+        enabled = [plugin for plugin in classes if config and config.enables(plugin.name)]
+        choices.append((name, shared.scheduler_arguments(config, enabled)))
     used = {plugin for _, options in choices for plugin in options.get("scheduler_plugins", ())}
     return choices + [(plugin.name, {"scheduler_plugins": [plugin]}) for plugin in classes if plugin not in used]
 
 
-def _node_sets(counts: Sequence[int], files: Sequence[str]) -> Choices:
+def _node_choices(counts: Sequence[int], files: Sequence[str]) -> Choices:
     from kubesim.report.units import counted
 
-    names = [*(counted(count, "node") for count in counts), *_names(files)]
+    names = [*(counted(count, "node") for count in counts), *_short_names(files)]
     return [(name, {"nodes": nodes}) for name, nodes in zip(names, [*counts, *files])]
 
 
-def _autoscaled(node_sets: Choices, names: Sequence[str], flags: dict[str, str]) -> Choices:
+def _with_autoscalers(node_sets: Choices, names: Sequence[str], flags: dict[str, str]) -> Choices:
     """Return the fixed node sets, then each autoscaler with each pools file. Without pools, autoscalers start from the first set."""
     from kubesim.autoscaler.options import share_out
     from kubesim.workload.pools import holds_pools, read_pools
@@ -138,24 +145,28 @@ def _autoscaled(node_sets: Choices, names: Sequence[str], flags: dict[str, str])
     if not names:
         return node_sets
     pools = [(name, {"pools": each["nodes"]}) for name, each in node_sets if holds_pools(each["nodes"])]
-    counted = [(name, {"nodes": each["pools"]}) for name, each in pools if any(pool.count for pool in read_pools(each["pools"]))]
-    fixed = [choice for choice in node_sets if not holds_pools(choice[1]["nodes"])] or counted or [("", {})]
+    pools_with_counts = [(name, {"nodes": each["pools"]}) for name, each in pools if any(pool.count for pool in read_pools(each["pools"]))]
+    node_lists = [(name, each) for name, each in node_sets if not holds_pools(each["nodes"])]
+    fixed = node_lists or pools_with_counts or [("", {})]  # the last choice leaves the nodes to the workload
     scaled = [
-        (f"{name} with {source}" if len(pools) > 1 else name, {**given, "autoscaler": name, "autoscaler_options": own})
-        for name, own in share_out(flags, names).items()
+        (f"{name} with {source}" if len(pools) > 1 else name, {**given, "autoscaler": name, "autoscaler_options": options})
+        for name, options in share_out(flags, names).items()
         for source, given in pools or fixed[:1]
     ]
     return [*(fixed if len(fixed) > 1 else [("fixed nodes", fixed[0][1])]), *scaled]
 
 
-def _queues(specs: Sequence[str]) -> Choices:
+def _queue_choices(specs: Sequence[str]) -> Choices:
     from kubesim.studies.plugins import load_queue
 
     return [(spec.rpartition(":")[2], {"queue": load_queue(spec)}) for spec in specs]
 
 
 def _variants(*axes: Choices) -> dict[str, dict[str, Any]]:
-    """Every combination of the axes' choices, named by what differs."""
+    """Return the arguments of ``Cluster`` for every combination of the axes' choices, keyed by the variant's name.
+
+    A name mentions only the axes that have several choices. If there is only one combination, the default is added as a baseline.
+    """
     given = [choices for choices in axes if choices]
     if not given:
         expected = "--scheduler-config, --plugin, --queue, --autoscaler, --nodes or --nodes-file"

@@ -1,4 +1,4 @@
-"""The ``--from`` option."""
+"""The ``--from`` option, which starts a simulation from dumps: files with the objects of a real or a saved cluster."""
 
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
@@ -12,13 +12,13 @@ if TYPE_CHECKING:
 
 
 def from_option(required: bool = False) -> Callable[[Any], Any]:
-    """The option; its parameter is ``dumps``."""
+    """Return the decorator that adds ``--from``. The command receives the paths as its parameter ``dumps``."""
     text = "Start from a dump of a cluster, or a saved one: a file, folder or archive; repeatable."
     return click.option("--from", "dumps", multiple=True, required=required, metavar="PATH", help=text)
 
 
 def open_cluster(dumps: Sequence[str], **options: Any) -> "Cluster":
-    """A cluster from the dumps, with progress, or a new one if there are none. Raises ValueError."""
+    """Load a cluster from ``dumps`` while showing progress, or create a new one if there are none. Raises ValueError."""
     from kubesim.cluster.cluster import Cluster
 
     if not dumps:

@@ -18,21 +18,24 @@ DEFAULTS = Flags()
 Command = Callable[..., Any]
 
 
-def _flag(name: str, help_text: str) -> Callable[[Command], Command]:
+def _flag_option(name: str, help_text: str) -> Callable[[Command], Command]:
+    """Return the option ``--name``, with the type and the default of the matching field of ``Flags``."""
     default = getattr(DEFAULTS, name.replace("-", "_"))
     if isinstance(default, bool):
         return click.option(f"--{name}", type=bool, is_flag=False, flag_value=True, default=default, help=help_text)
     return click.option(f"--{name}", type=type(default), default=default, show_default=True, help=help_text)
 
 
-def _tls(prefix: str) -> Callable[[Command], Command]:
+def _tls_options(prefix: str) -> Callable[[Command], Command]:
+    """Return a decorator that adds the TLS flags. ``prefix`` is "" for client connections and "peer-" for other members."""
+
     def decorate(command: Command) -> Command:
-        who = "other members" if prefix else "clients"
+        remote_side = "other members" if prefix else "clients"
         for name, text in (
-            ("client-cert-auth", f"Require certificates of {who}."),
-            ("trusted-ca-file", f"The CA that verifies certificates of {who}."),
-            ("key-file", f"The key for {who}."),
-            ("cert-file", f"The certificate for {who}."),
+            ("client-cert-auth", f"Require certificates of {remote_side}."),
+            ("trusted-ca-file", f"The CA that verifies certificates of {remote_side}."),
+            ("key-file", f"The key for {remote_side}."),
+            ("cert-file", f"The certificate for {remote_side}."),
         ):
             if name == "client-cert-auth":
                 option = click.option(f"--{prefix}{name}", type=bool, is_flag=False, flag_value=True, default=False, help=text)
@@ -44,33 +47,33 @@ def _tls(prefix: str) -> Callable[[Command], Command]:
     return decorate
 
 
-def _identity(command: Command) -> Command:
+def _identity_options(command: Command) -> Command:
     """Add the flags that identify the member and its cluster."""
     for option in (
-        _flag("initial-cluster-token", "Distinguishes clusters that reuse the same addresses."),
-        _flag("initial-cluster", "The initial members, as comma-separated name=URL pairs."),
-        _flag("initial-advertise-peer-urls", "The peer URLs advertised to other members."),
-        _flag("data-dir", "The data directory; <name>.etcd if not given."),
-        _flag("name", "This member's name."),
+        _flag_option("initial-cluster-token", "Distinguishes clusters that reuse the same addresses."),
+        _flag_option("initial-cluster", "The initial members, as comma-separated name=URL pairs."),
+        _flag_option("initial-advertise-peer-urls", "The peer URLs advertised to other members."),
+        _flag_option("data-dir", "The data directory; <name>.etcd if not given."),
+        _flag_option("name", "This member's name."),
     ):
         command = option(command)
     return command
 
 
 @contextmanager
-def _told(what: str) -> Iterator[None]:
-    """Print bad flags, bad files and start-up errors as one line prefixed with ``what``, and exit with status 2."""
+def _exit_on_bad_input(prefix: str) -> Iterator[None]:
+    """Print bad flags, bad files and start-up errors as one line prefixed with ``prefix``, and exit with status 2."""
     from kubesim.etcd.snapshot_file import BadSnapshot
     from kubesim.server.etcd.process import CannotStart
 
     try:
         yield
     except BadSnapshot as error:
-        print_error(f"the file {error}", what)
+        print_error(f"the file {error}", prefix)
     except (BadFlags, BadDataDir, CannotStart) as error:
-        print_error(str(error), what)
+        print_error(str(error), prefix)
     except OSError as error:
-        print_error(f"{error.filename or 'the data directory'}: {error.strerror}", what)
+        print_error(f"{error.filename or 'the data directory'}: {error.strerror}", prefix)
     else:
         return
     raise SystemExit(EXIT_BAD_INPUT)
@@ -85,25 +88,25 @@ def _print_version(context: click.Context, parameter: click.Parameter, is_wanted
 
 
 @click.group("etcd", context_settings={"help_option_names": ["-h", "--help"]}, invoke_without_command=True)
-@_identity
-@_flag("listen-client-urls", "Where to serve clients.")
-@_flag("advertise-client-urls", "The URLs advertised to clients; the listen URLs if not given.")
-@_flag("listen-peer-urls", "Where to listen for other members.")
-@_flag("initial-cluster-state", "new, or existing to join a running cluster.")
-@_flag("quota-backend-bytes", "The size at which writes are refused; 0 is 2 GiB, a negative number no limit.")
-@_flag("max-txn-ops", "Maximum number of operations in a transaction.")
-@_flag("max-request-bytes", "Maximum size of a request.")
-@_flag("auto-compaction-mode", "periodic or revision.")
-@_flag("auto-compaction-retention", "Hours, a duration, or revisions to keep; 0 disables automatic compaction.")
-@_flag("unsafe-no-fsync", "Acknowledge writes without fsync; a machine crash may lose them.")
-@_flag("auth-token-ttl", "Lifetime of an unused token, in seconds.")
-@_flag("bcrypt-cost", "Cost of password hashing, 4 to 31.")
-@_flag("heartbeat-interval", "Milliseconds between heartbeats.")
-@_flag("election-timeout", "Milliseconds without a heartbeat before an election.")
-@_flag("snapshot-count", "Log entries between snapshots.")
-@_flag("watch-progress-notify-interval", "Interval of progress notifications on idle watches.")
-@_tls("")
-@_tls("peer-")
+@_identity_options
+@_flag_option("listen-client-urls", "Where to serve clients.")
+@_flag_option("advertise-client-urls", "The URLs advertised to clients; the listen URLs if not given.")
+@_flag_option("listen-peer-urls", "Where to listen for other members.")
+@_flag_option("initial-cluster-state", "new, or existing to join a running cluster.")
+@_flag_option("quota-backend-bytes", "The size at which writes are refused; 0 is 2 GiB, a negative number no limit.")
+@_flag_option("max-txn-ops", "Maximum number of operations in a transaction.")
+@_flag_option("max-request-bytes", "Maximum size of a request.")
+@_flag_option("auto-compaction-mode", "periodic or revision.")
+@_flag_option("auto-compaction-retention", "Hours, a duration, or revisions to keep; 0 disables automatic compaction.")
+@_flag_option("unsafe-no-fsync", "Acknowledge writes without fsync; a machine crash may lose them.")
+@_flag_option("auth-token-ttl", "Lifetime of an unused token, in seconds.")
+@_flag_option("bcrypt-cost", "Cost of password hashing, 4 to 31.")
+@_flag_option("heartbeat-interval", "Milliseconds between heartbeats.")
+@_flag_option("election-timeout", "Milliseconds without a heartbeat before an election.")
+@_flag_option("snapshot-count", "Log entries between snapshots.")
+@_flag_option("watch-progress-notify-interval", "Interval of progress notifications on idle watches.")
+@_tls_options("")
+@_tls_options("peer-")
 @click.option("--version", is_flag=True, is_eager=True, expose_value=False, callback=_print_version, help="Print etcd's version.")
 @click.pass_context
 def etcd(context: click.Context, **given: object) -> None:
@@ -127,7 +130,7 @@ def etcd(context: click.Context, **given: object) -> None:
 
     from kubesim.server.etcd.process import serve
 
-    with _told("kubesim etcd"):
+    with _exit_on_bad_input("kubesim etcd"):
         asyncio.run(serve(flags))
 
 
@@ -147,7 +150,7 @@ SKIP_HASH_CHECK = click.option("--skip-hash-check", is_flag=True, help="Accept a
 
 @snapshot.command("restore")
 @FILE
-@_identity
+@_identity_options
 @SKIP_HASH_CHECK
 def snapshot_restore(file: Path, skip_hash_check: bool, **given: Any) -> None:
     """Make a data directory from FILE, for one member of a new cluster.
@@ -161,7 +164,7 @@ def snapshot_restore(file: Path, skip_hash_check: bool, **given: Any) -> None:
     from kubesim.server.etcd.restore import restore
 
     flags = Flags(**given)
-    with _told(f"kubesim etcd snapshot restore {file}"):
+    with _exit_on_bad_input(f"kubesim etcd snapshot restore {file}"):
         restore(file, flags, not skip_hash_check)
     print(f"restored {file} to {flags.directory} for the member {flags.name}", file=sys.stderr)
 
@@ -180,12 +183,12 @@ def snapshot_status(file: Path, skip_hash_check: bool, write_out: str, as_json: 
     """
     from kubesim.server.etcd.restore import status
 
-    with _told(f"kubesim etcd snapshot status {file}"):
-        found = status(file, not skip_hash_check)
+    with _exit_on_bad_input(f"kubesim etcd snapshot status {file}"):
+        info = status(file, not skip_hash_check)
         if as_json or write_out == "json":
-            print(json.dumps({"hash": found.hash, "revision": found.revision, "totalKey": found.total_key, "totalSize": found.total_size}))
+            print(json.dumps({"hash": info.hash, "revision": info.revision, "totalKey": info.total_key, "totalSize": info.total_size}))
         else:
-            print(f"{found.hash:x}, {found.revision}, {found.total_key}, {found.total_size:,} B")
+            print(f"{info.hash:x}, {info.revision}, {info.total_key}, {info.total_size:,} B")
 
 
 if __name__ == "__main__":

@@ -57,57 +57,65 @@ def explain(
         simulation.run(cluster)
         if pod.startswith(("node/", "nodes/")) and cluster.apiserver.peek("namespaces", "", pod.partition("/")[0]) is None:
             return _explain_node(cluster.explain(pod), as_json, report)
-        namespace, name = _find(cluster, pod)
+        namespace, name = _find_pod(cluster, pod)
         scaling = why_no_node(cluster.autoscaler, cluster.get("Pod", name, namespace))
         with steady_collector():  # avoid a full garbage collection during the command
             started = time.perf_counter()
-            found = cluster.explanation(name, namespace)
-            answer = found.as_dict() if as_json else None
+            explanation = cluster.explanation(name, namespace)
+            details = explanation.as_dict() if as_json else None
             seconds = time.perf_counter() - started
-        document = found.report(top, node, versus)
+        document = explanation.report(top, node, versus)
     if scaling:
         document = replace(document, answer=f"{document.answer}\nAutoscaler: {scaling['autoscaler']}.")
-    if answer is not None:
-        _print_json(found, answer | scaling, found.comparison(node, versus), seconds)
+    if details is not None:
+        _print_json(explanation, details | scaling, explanation.comparison(node, versus), seconds)
     else:
         print_report(document.answer, document.sections, headings=True)
     if report is not None:
         write_report(report, document)
 
 
-def _explain_node(answer: dict[str, Any], as_json: bool, report: str | None) -> None:
+def _explain_node(details: dict[str, Any], as_json: bool, report: str | None) -> None:
+    """Print why the autoscaler keeps or removes a node. ``details`` is the result of ``Cluster.explain``."""
     from kubesim.report import Report
 
     states = {"Removed": "is gone", "Consolidatable": "is not needed", "Unneeded": "is not needed"}
-    state = states.get(answer["reason"], f"stays ({answer['reason']})")
-    lines = [f"Node {answer['node']} {state}: {answer['message']}."]
-    lines += (f"{label}: {answer[key]}." for key, label in (("setting", "Setting"), ("launch", "Launched")) if answer[key])
-    document = Report(f"kubesim explain node/{answer['node']}", "\n".join(lines))
+    state = states.get(details["reason"], f"stays ({details['reason']})")
+    lines = [f"Node {details['node']} {state}: {details['message']}."]
+    lines += (f"{label}: {details[key]}." for key, label in (("setting", "Setting"), ("launch", "Launched")) if details[key])
+    document = Report(f"kubesim explain node/{details['node']}", "\n".join(lines))
     if as_json:
-        print_json(answer)
+        print_json(details)
     else:
         print_report(document.answer, [])
     if report is not None:
         write_report(report, document)
 
 
-def _find(cluster: Any, text: str) -> tuple[str, str]:
-    """Resolve the POD argument to (namespace, name)."""
+def _find_pod(cluster: Any, text: str) -> tuple[str, str]:
+    """Resolve the POD argument to (namespace, name). An exact name wins over a prefix, and a pending Pod over a bound one."""
     namespace, slash, name = text.rpartition("/")
     pods = sorted(cluster.objects("pods"), key=lambda obj: "nodeName" in obj["spec"])
     keys = [(obj["metadata"]["namespace"], obj["metadata"]["name"]) for obj in pods]
-    mine = [key for key in keys if not slash or key[0] == namespace]
-    for key in [key for key in mine if key[1] == name] + [key for key in mine if key[1].startswith(f"{name}-")]:
-        return key
+    candidates = [key for key in keys if not slash or key[0] == namespace]
+    matches = [key for key in candidates if key[1] == name] or [key for key in candidates if key[1].startswith(f"{name}-")]
+    if matches:
+        return matches[0]
     known = ", ".join("/".join(key) for key in keys[:5]) + (", ..." if len(keys) > 5 else "")
     causes = "".join(f"\n{wait}" for wait in cluster.waits() if wait.object.endswith(f"/{name}"))
     raise BadInput(f'there is no Pod "{text}"; ' + (f"expected one of {known}" if known else "the cluster has no Pods") + causes)
 
 
-def _print_json(found: Any, answer: dict[str, Any], sentence: str, seconds: float) -> None:
+def _print_json(explanation: Any, details: dict[str, Any], comparison: str, seconds: float) -> None:
     rejected = {
         name: {"plugin": plugin, "code": rejection.code, "reasons": rejection.reasons}
-        for name, (plugin, rejection) in answer["rejected"].items()
+        for name, (plugin, rejection) in details["rejected"].items()
     }
-    head = {"pod": found.pod, "node": found.bound_to, "message": found.message, "why": sentence, "seconds": round(seconds, 6)}
-    print_json({**head, **answer, "rejected": rejected})
+    head = {
+        "pod": explanation.pod,
+        "node": explanation.bound_to,
+        "message": explanation.message,
+        "why": comparison,
+        "seconds": round(seconds, 6),
+    }
+    print_json({**head, **details, "rejected": rejected})

@@ -1,4 +1,4 @@
-"""The ``kubesim`` command: its subcommands, and errors as sentences with an exit status.
+"""The entry point of the ``kubesim`` command. It dispatches to the subcommands, and turns errors into a message and an exit status.
 
 Results go to stdout, everything else to stderr. Subcommands import the simulator when they run, so that ``--help`` is fast.
 """
@@ -23,7 +23,7 @@ from kubesim.version import VERSION
 
 EXIT_FAILED = 1
 EXIT_BAD_INPUT = 2
-EXIT_INTERNAL = 70  # EX_SOFTWARE; not 1, which a pipeline reads as "harmful"
+EXIT_INTERNAL = 70  # EX_SOFTWARE; not 1, which commands such as ``drain`` return to report a harmful change
 EXIT_INTERRUPTED = 130
 
 GROUPS = {
@@ -37,14 +37,14 @@ MODULES = dict.fromkeys(("capacity", "drain", "outage", "plan"), "whatif")
 
 
 class Commands(click.Group):
-    """The group of subcommands, which imports the one that is called and no other."""
+    """The group of subcommands. It imports a subcommand's module only when that subcommand is needed."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """All names, for the help."""
+        """Return the names of all subcommands."""
         return sorted({*super().list_commands(ctx), *COMMANDS})
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """The subcommand of a name, or None."""
+        """Import and return the named subcommand, or None if there is none."""
         if cmd_name not in COMMANDS:
             return super().get_command(ctx, cmd_name)
         command: click.Command = getattr(import_module(f"kubesim.cli.{MODULES.get(cmd_name, cmd_name)}"), cmd_name)
@@ -55,7 +55,7 @@ class Commands(click.Group):
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the subcommands by use."""
+        """Write the list of subcommands for the help, under the headings of ``GROUPS``."""
         others = [name for name in self.list_commands(ctx) if not any(name in names for names in GROUPS.values())]
         for heading, names in {**GROUPS, "Other commands": others}.items():
             commands = {name: command for name in names if (command := self.get_command(ctx, name))}
@@ -109,19 +109,21 @@ def main(arguments: Sequence[str] | None = None) -> int:
         result = cli.main(args=None if arguments is None else list(arguments), prog_name="kubesim", standalone_mode=False)
         sys.stdout.flush()
     except click.UsageError as error:
-        return _bad_usage(error)
+        return _report_usage_error(error)
     except click.ClickException as error:
-        return _complain(error.format_message(), error.exit_code)
+        return _report_error(error.format_message(), error.exit_code)
     except (click.Abort, KeyboardInterrupt):
-        return _complain("interrupted", EXIT_INTERRUPTED)
+        return _report_error("interrupted", EXIT_INTERRUPTED)
     except BrokenPipeError:
         # The pipe was closed (``| head``). Print no error, and do not flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_FAILED
     except PluginError as error:
-        return _complain(str(error), EXIT_BAD_INPUT)
+        return _report_error(str(error), EXIT_BAD_INPUT)
     except Exception:
-        return _complain(f"{traceback.format_exc()}internal error in kubesim {VERSION} or in a plugin; there is no result", EXIT_INTERNAL)
+        return _report_error(
+            f"{traceback.format_exc()}internal error in kubesim {VERSION} or in a plugin; there is no result", EXIT_INTERNAL
+        )
     return result if isinstance(result, int) else 0
 
 
@@ -144,11 +146,11 @@ def _format_warning(default: Callable[..., str], message: object, category: type
     return f"kubesim: warning: {message}\n" if file.endswith("plugin_checks.py") else default(message, category, file, *more)
 
 
-def _bad_usage(error: click.UsageError) -> int:
+def _report_usage_error(error: click.UsageError) -> int:
     path = error.ctx.command_path if error.ctx else "kubesim"
-    return _complain(f"{error.format_message()}\nSee: {path} --help", EXIT_BAD_INPUT)
+    return _report_error(f"{error.format_message()}\nSee: {path} --help", EXIT_BAD_INPUT)
 
 
-def _complain(message: str, status: int) -> int:
+def _report_error(message: str, status: int) -> int:
     print_error(message)
     return status

@@ -1,7 +1,7 @@
-"""The options that commands share.
+"""The click options that several commands share, and helpers to validate them and to write ``--output``.
 
-An option made with ``cluster_option`` is an argument of ``Cluster``. A command does not list it among its parameters, but calls
-``cluster_arguments()``.
+An option made with ``cluster_option`` stands for an argument of ``Cluster``. It is not passed to the command's function, which calls
+``cluster_arguments()`` to get all such values at once.
 """
 
 import os
@@ -32,13 +32,13 @@ def option_group(*options: Callable[[Any], Any]) -> Callable[[Any], Any]:
 
 
 def cluster_option(*names: str, **settings: Any) -> Callable[[Any], Any]:
-    """An option whose value, if given, goes to ``cluster_arguments`` under the option's name."""
+    """Return an option whose value is stored in the click context, where ``cluster_arguments`` finds it."""
 
-    def keep(context: click.Context, option: click.Parameter, value: Any) -> None:
+    def store(context: click.Context, option: click.Parameter, value: Any) -> None:
         if value is not None and value != ():
             context.meta.setdefault("cluster", {})[option.name] = value
 
-    return click.option(*names, expose_value=False, callback=keep, **settings)
+    return click.option(*names, expose_value=False, callback=store, **settings)
 
 
 def _check_until(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
@@ -57,7 +57,7 @@ def _check_until(context: click.Context, option: click.Parameter, text: str | No
 
 
 def node_count(text: str) -> int:
-    """The value of ``--nodes``."""
+    """Parse the value of ``--nodes``."""
     try:
         return int(text)
     except ValueError:
@@ -165,12 +165,16 @@ def cluster_arguments() -> dict[str, Any]:
         print_warnings(["--autoscaler-option has no effect without --autoscaler"])
     if "autoscaler_options" in given:
         given["autoscaler_options"] = flag_values(given["autoscaler_options"])
-    source, plugins = given.pop("scheduler_config", None), list(map(load_plugin, given.pop("plugins", ())))
+    source = given.pop("scheduler_config", None)
+    plugins = list(map(load_plugin, given.pop("plugins", ())))
     return given | scheduler_arguments(source, plugins)
 
 
 def flag_values(flags: Sequence[str]) -> dict[str, str]:
-    """Return ``FLAG=VALUE`` strings as a mapping. As in Go, a flag alone means true, and a repeated list of labels grows."""
+    """Parse ``FLAG=VALUE`` strings into a mapping.
+
+    As in Go, a flag without a value means "true". The values of a repeated flag whose name ends in ``-label`` are joined with commas.
+    """
     values: dict[str, str] = {}
     for name, equals, value in (flag.partition("=") for flag in flags):
         earlier = f"{values[name]}," if name in values and name.endswith("-label") else ""
@@ -179,7 +183,7 @@ def flag_values(flags: Sequence[str]) -> dict[str, str]:
 
 
 def scheduler_arguments(source: Any, plugins: Sequence[Any]) -> dict[str, Any]:
-    """Return the arguments of ``Cluster`` for a scheduler configuration and plugin classes, which all run. Raises ValueError."""
+    """Return the arguments of ``Cluster`` for the scheduler configuration ``source`` with ``plugins`` enabled. Raises ValueError."""
     from kubesim.drive.extender_http import post_json
     from kubesim.studies.plugins import with_plugins
 
@@ -191,7 +195,7 @@ def scheduler_arguments(source: Any, plugins: Sequence[Any]) -> dict[str, Any]:
 
 @contextmanager
 def bad_input() -> Iterator[None]:
-    """Report a refused input, a missing extra or an unusable path with exit status 2."""
+    """Turn invalid input, a missing optional dependency or an unusable path into ``BadInput``, which exits with status 2."""
     try:
         yield
     except (ValueError, ImportError, OSError) as error:
@@ -199,7 +203,7 @@ def bad_input() -> Iterator[None]:
 
 
 def check_output(output: str | None, table_format: str) -> None:
-    """Refuse, before the run, a folder that the results could not be written to."""
+    """Raise BadInput if the results could not be written to the folder ``output``. Call this before the run, to fail early."""
     if output is None:
         return print_warnings(["--format has no effect without --output"] if table_format != "csv" else [])
     from kubesim.results import folder
@@ -207,12 +211,17 @@ def check_output(output: str | None, table_format: str) -> None:
     with bad_input():
         folder.check_format(table_format)
         folder.check_unused(Path(output))
-    if not os.access(next(filter(Path.exists, Path(output, "file").resolve().parents)), os.W_OK):
+    nearest_existing_folder = next(filter(Path.exists, Path(output, "file").resolve().parents))
+    if not os.access(nearest_existing_folder, os.W_OK):
         raise BadInput(f'--output is "{output}"; expected a writable folder')
 
 
 def save_output(output: str | None, table_format: str, results: "Results", report: str | None, document: Callable[[], "Report"]) -> None:
-    """Write the folder of ``--output`` and the file of ``--report``, where given. If either fails, the folder stays unused."""
+    """Write the folder of ``--output`` and the file of ``--report``, if those options are given.
+
+    The results go to a staging folder first, and so does a report that belongs inside the output folder. If either write fails, the output
+    folder can be used again.
+    """
 
     def add_report(staging: Path | None) -> None:
         if report is not None:

@@ -14,7 +14,7 @@ INTERVAL_SECONDS = 0.1
 
 
 class StatusLine:
-    """A line that is redrawn at most ten times a second."""
+    """A context manager that shows a status line on stderr. It does nothing unless stderr is a terminal."""
 
     def __init__(self) -> None:
         self._status: Any = None
@@ -48,16 +48,16 @@ class Progress(StatusLine):
         super().__init__()
         self._cluster = cluster
         self._started = time.perf_counter()
-        self._next = 0.0
+        self._next_redraw = 0.0
 
     def update(self) -> None:
         """Redraw the line, unless it was redrawn recently."""
         if self._status is None:
             return
         now = time.perf_counter()
-        if now < self._next:
+        if now < self._next_redraw:
             return
-        self._next = now + INTERVAL_SECONDS
+        self._next_redraw = now + INTERVAL_SECONDS
         self.show(self._text(now - self._started))
 
     def _text(self, seconds: float) -> str:
@@ -71,7 +71,7 @@ class Progress(StatusLine):
 
 
 class ReplayProgress(Progress):
-    """The progress line of a trace replay."""
+    """The progress line of a trace replay. Its ``cluster`` argument is the player of the trace."""
 
     def _text(self, seconds: float) -> str:
         player = self._cluster

@@ -1,4 +1,7 @@
-"""The command tree for docs/reference/cli.md. mkdocs-click misses lazily imported commands, and reads help as Markdown."""
+"""Builds the command tree from which mkdocs-click generates docs/reference/cli.md.
+
+mkdocs-click cannot use the real tree, because it misses lazily imported commands and reads help texts as Markdown.
+"""
 
 import re
 from copy import copy
@@ -12,6 +15,7 @@ PREFORMATTED = re.compile("\b\n(.*?)(?=\n\n|$)", re.DOTALL)  # click does not re
 
 
 def _for_manual(command: click.Command) -> click.Command:
+    """Return a copy of ``command`` with all subcommands loaded and its preformatted help turned into code blocks."""
     result = copy(command)
     text = "\n\n".join(cleandoc(part) for part in (command.help, command.epilog) if part)
     result.help = PREFORMATTED.sub(r"```text\n\1\n```", text)

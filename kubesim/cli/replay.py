@@ -1,4 +1,4 @@
-"""``kubesim replay``: a trace of Pods on a list of nodes."""
+"""``kubesim replay``: replay a recorded or generated trace of Pods on a set of nodes, and print waiting times and resource allocation."""
 
 import time
 from dataclasses import replace
@@ -15,7 +15,8 @@ from kubesim.cli.reporting import print_json, print_report, print_text, print_wa
 if TYPE_CHECKING:
     from kubesim.results import Results, Table
 
-JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX, OWNERS_MAX = 200, 10, 5, 10
+JSON_SAMPLES, TEXT_SAMPLES = 200, 10  # the number of intervals into which the printed time series is divided
+CAUSES_MAX, OWNERS_MAX = 5, 10  # rows in the tables of waiting causes and of job owners
 
 
 @click.command()
@@ -65,32 +66,33 @@ def replay(
     shared.save_output(output, table_format, results, report, lambda: results.report(title))
     print_warnings(results.warnings)
     if as_json:
-        facts = {"seed": seed, "mode": run.mode, "mode_reason": run.mode_reason}
-        facts |= {"digest": run.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
-        series = _sample(results.series, JSON_SAMPLES)
-        facts |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
-        facts["accounting"] = list(results.accounting)
-        print_json({**facts, "warnings": results.warnings, "series": list(series)})
+        summary = {"seed": seed, "mode": run.mode, "mode_reason": run.mode_reason}
+        summary |= {"digest": run.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
+        series = _downsample(results.series, JSON_SAMPLES)
+        summary |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
+        summary["accounting"] = list(results.accounting)
+        print_json({**summary, "warnings": results.warnings, "series": list(series)})
     else:
-        _print(results, f"Replayed in {run.mode} mode in {time.perf_counter() - started:.1f} s: {run.mode_reason}.")
+        _print_results(results, f"Replayed in {run.mode} mode in {time.perf_counter() - started:.1f} s: {run.mode_reason}.")
 
 
-def _sample(series: "Table", steps: int) -> "Table":
-    """The series at evenly spaced times, unless it is that short already."""
+def _downsample(series: "Table", steps: int) -> "Table":
+    """Return the rows of ``series`` at ``steps + 1`` evenly spaced times, or all of it if it has at most ``steps`` rows."""
     if len(series) <= steps:
         return series
-    time_T = series.array("time")
+    time_T = series.array("time")  # T: the rows of the series
     times = [min(time_T[0] + (time_T[-1] - time_T[0]) * (step / steps), time_T[-1]).item() for step in range(steps + 1)]
-    return series.from_rows({**row, "time": moment} for row, moment in zip(series.take(time_T.searchsorted(times, "right") - 1), times))
+    rows = series.take(time_T.searchsorted(times, "right") - 1)  # the last row at or before each time
+    return series.from_rows({**row, "time": moment} for row, moment in zip(rows, times))
 
 
-def _print(results: "Results", how: str) -> None:
+def _print_results(results: "Results", footer: str) -> None:
     from kubesim.report import Section
     from kubesim.report.units import percent, time_unit
     from kubesim.results import sections
     from kubesim.results.metrics import METRICS, RESOURCE_METRICS, SCALING_METRICS, resources_of, share
 
-    metrics, series = results.metrics, _sample(results.series, TEXT_SAMPLES)
+    metrics, series = results.metrics, _downsample(results.series, TEXT_SAMPLES)
     resources = resources_of(series)
     usage = [(name, *(percent(metrics[f"{name}_{kind}"]) for kind in RESOURCE_METRICS)) for name in resources]
     shares = [map(percent, share(series, name, "allocated")) for name in resources]
@@ -100,6 +102,7 @@ def _print(results: "Results", how: str) -> None:
     causes = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, series["time"][-1]).rows[:CAUSES_MAX]]
     figures = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes_in", "cost"))]
     figures += ["node_hours", *SCALING_METRICS] if "nodes_launched" in metrics else []
+    # The tables about jobs are shown only if they add something to the figures about Pods.
     has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]
     jobs = [replace(each, rows=each.rows[:OWNERS_MAX]) for each in sections.jobs(metrics, results.owners)] if has_jobs else []
     tables = [
@@ -111,4 +114,4 @@ def _print(results: "Results", how: str) -> None:
         *(sections.accounting(results.accounting) if "left out" in results.accounting["part"] else ()),
     ]
     print_report(results.answer(), tables)
-    print_text(f"\n{fill(how, 100)}")
+    print_text(f"\n{fill(footer, 100)}")

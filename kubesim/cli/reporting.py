@@ -1,6 +1,6 @@
-"""The one printer of all commands: answers with tables, JSON, warnings, errors, and the file of ``--report``.
+"""Output helpers for all commands: text reports, JSON, warnings, errors, and the file of ``--report``.
 
-Names from users' files pass through ``printable``, so that they cannot act on the terminal.
+Text may contain names from users' files, so it passes through ``printable``, which keeps control characters from reaching the terminal.
 """
 
 import re
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 WARNINGS_MAX = 30
 WIDTH_MIN = 60
-_UNESCAPED_CONTROL = re.compile("[\x80-\x9f\u202a-\u202e\u2066-\u2069]")  # JSON allows these as they are
+_UNESCAPED_CONTROL = re.compile("[\x80-\x9f\u202a-\u202e\u2066-\u2069]")  # control characters that orjson does not escape
 
 
 def _check_path(context: click.Context, option: click.Parameter, path: str | None) -> str | None:
@@ -65,7 +65,7 @@ def print_warnings(warnings: Iterable[object]) -> None:
 
 
 def print_text(text: str) -> None:
-    """Print lines that are laid out already."""
+    """Print preformatted text on stdout."""
     from kubesim.report.units import printable
 
     click.echo("\n".join(map(printable, text.split("\n"))))
@@ -80,16 +80,16 @@ def print_json(value: Any) -> None:
 
 
 def print_report(answer: str, sections: Iterable["Section"], headings: bool = False, rows_max: int | None = None) -> None:
-    """Print an answer and the tables of some sections, as wide as the terminal, or 100 columns wide in a pipe."""
+    """Print the summary ``answer`` and the tables of ``sections``, as wide as the terminal, or 100 columns wide in a pipe."""
     from kubesim.report.document import WIDTH
     from kubesim.report.terminal import render
 
     is_terminal = sys.stdout.isatty()
     width = max(shutil.get_terminal_size().columns, WIDTH_MIN) if is_terminal else WIDTH
-    click.echo(render(answer, [_shortened(section, rows_max) for section in sections], width, headings, is_terminal), nl=False)
+    click.echo(render(answer, [_truncate_rows(section, rows_max) for section in sections], width, headings, is_terminal), nl=False)
 
 
-def _shortened(section: "Section", rows_max: int | None) -> "Section":
+def _truncate_rows(section: "Section", rows_max: int | None) -> "Section":
     if rows_max is None or len(section.rows) <= rows_max:
         return section
     more = f"... and {len(section.rows) - rows_max:,} more; --json has all. {section.text}"

@@ -1,4 +1,4 @@
-"""``kubesim run``: a cluster, manifests or generated Pods, until it has converged or for a time."""
+"""``kubesim run``: create a cluster, apply manifests or generated Pods, and run it until it converges or for a given time."""
 
 import time
 from dataclasses import replace
@@ -57,7 +57,7 @@ def run(
     """
     started = time.perf_counter()
     simulation = Simulation(**common)
-    _check((*manifests, *simulation.dumps), pods, flow)
+    _check_inputs((*manifests, *simulation.dumps), pods, flow)
     shared.check_output(output, table_format)
     from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import steady_collector
@@ -65,37 +65,40 @@ def run(
     from kubesim.workload.generators import deployment
 
     use_large_pages()
-    click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
+    click.get_current_context().with_resource(steady_collector())  # collect garbage rarely until the command ends
     with shared.bad_input():
-        records = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
+        needs_recording = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
         contents = simulation.read(manifests, pods or 0)
-        cluster, follower = simulation.start(contents, records, follow=flow)
+        cluster, flow_tracer = simulation.start(contents, needs_recording, follow=flow)
         if flow and not manifests and not pods:
             cluster.apply(deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"}))
-    if follower is not None and follower.name == "":
+    if flow_tracer is not None and flow_tracer.name == "":
         raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
     if seeds is not None and cluster.autoscaler is None:
         raise BadInput("--seeds gives the range of an autoscaler's outcomes; add --autoscaler, or use --seed")
     simulation.run(cluster)
     results = cluster.results() if cluster.config.record else None
     result = _result(cluster, time.perf_counter() - started)
-    document = summary_report(result, follower, " ".join(["kubesim run", *manifests]))
+    document = summary_report(result, flow_tracer, " ".join(["kubesim run", *manifests]))
     if cluster.autoscaler is not None:
         from kubesim.autoscaler.summary import outcome, ranges, with_autoscaler
 
-        is_random = (bool(cluster.autoscaler.history.changes) or bool(cluster.autoscaler.view.pending)) and not flow
-        others = range(cluster.config.seed + 1, cluster.config.seed + (seeds or (SEEDS if is_random else 1)))
-        repeated = (simulation.repeat(cluster, contents, seed % 2**64).autoscaler for seed in others)
+        had_work = bool(cluster.autoscaler.history.changes) or bool(cluster.autoscaler.view.pending)
+        depends_on_seed = had_work and not flow
+        # Repeat the run with further seeds, to report the range of the autoscaler's outcomes.
+        default_seed_count = SEEDS if depends_on_seed else 1
+        other_seeds = range(cluster.config.seed + 1, cluster.config.seed + (seeds or default_seed_count))
+        repeated = (simulation.repeat(cluster, contents, seed % 2**64).autoscaler for seed in other_seeds)
         result["autoscaler"]["over_seeds"] = ranges([outcome(each) for each in chain([cluster.autoscaler], repeated) if each])
         document = with_autoscaler(document, result["autoscaler"])
-    if results is not None and results.lead():
+    if results is not None and results.lead():  # a sentence on how the Services did, if there was a demand or faults
         from kubesim.results.service_sections import table_section
 
         result["service_results"] = list(results.services)
         sections = [table_section(results.services), *document.sections]
         document = replace(document, answer=f"{results.lead()}\n{document.answer}", sections=sections)
     if as_json:
-        print_json(result if follower is None else {**result, "flow": [step.as_dict() for step in follower.steps]})
+        print_json(result if flow_tracer is None else {**result, "flow": [step.as_dict() for step in flow_tracer.steps]})
     else:
         sections = [section for section in document.sections if not section.collapsed]
         print_report(document.answer, sections, headings=True, rows_max=None if flow else ROWS_MAX)
@@ -103,7 +106,7 @@ def run(
         shared.save_output(output, table_format, results, report, lambda: with_results(document, results.report()))
 
 
-def _check(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
+def _check_inputs(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
     if pods is not None and pods < 0:
         raise BadInput(f"--pods is {pods}; expected 0 or more")
     if not manifests and pods is None and not flow:
@@ -111,7 +114,7 @@ def _check(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
 
 
 def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
-    """The summary with what only this process can know: wall time and memory."""
+    """Return the cluster's summary, with the wall time and the peak memory of this process added."""
     running = cluster.metrics.running_count
     summary = cluster.summary()
     if "faults" in vars(cluster):

@@ -1,4 +1,4 @@
-"""The command ``kubesim scenarios``: known bugs of Kubernetes, listed and run."""
+"""``kubesim scenarios``: list or run the reproductions of known Kubernetes bugs in ``kubesim.selftest.bugs``."""
 
 from typing import Any
 
@@ -35,27 +35,27 @@ def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
     for each in chosen:
         row: Row = {"id": each.id, "rule": each.rule.code, "rule_name": each.rule.name, "how": each.how, "title": each.title}
         if not only_list:
-            row["broken"] = each.run(True)
-            row["mended"] = each.run(False)
+            row["broken"] = each.run(True)  # the violations with the bug
+            row["mended"] = each.run(False)  # the violations without the bug
             row["passed"] = bool(row["broken"]) and not row["mended"]
         rows.append(row)
-    _print(rows, as_json, only_list)
+    _print_rows(rows, as_json, only_list)
     return 0 if only_list or all(row["passed"] for row in rows) else EXIT_FAILED
 
 
-def _print(rows: list[Row], as_json: bool, only_list: bool) -> None:
+def _print_rows(rows: list[Row], as_json: bool, only_list: bool) -> None:
     from kubesim.report import Section
 
     if as_json:
         print_json(rows)
     elif only_list:
-        listed = [(row["id"], row["rule_name"], row["how"], row["title"]) for row in rows]
-        print_report(f"{len(rows)} known bugs.", [Section("", ("scenario", "rule", "cause", "what happens"), listed)])
+        listing = [(row["id"], row["rule_name"], row["how"], row["title"]) for row in rows]
+        print_report(f"{len(rows)} known bugs.", [Section("", ("scenario", "rule", "cause", "what happens"), listing)])
     else:
         passed = sum(row["passed"] for row in rows)
-        table = [(row["id"], "passed" if row["passed"] else "FAILED", _outcome(row)) for row in rows]
+        table = [(row["id"], "passed" if row["passed"] else "FAILED", _describe_violations(row)) for row in rows]
         print_report(f"scenarios: {passed} passed, {len(rows) - passed} failed", [Section("", ("scenario", "result", "violation"), table)])
 
 
-def _outcome(row: Row) -> str:
+def _describe_violations(row: Row) -> str:
     return "; ".join([*(row["broken"] or ["none with the bug"]), *(f"without the bug: {each}" for each in row["mended"])])

@@ -1,4 +1,4 @@
-"""``kubesim schedule``: decisions of the scheduler for scenarios, one JSON object per line in, one per line out."""
+"""``kubesim schedule``: run only the scheduler on scenarios (sets of nodes and Pods), and print one line of JSON for each."""
 
 import re
 import sys
@@ -30,24 +30,24 @@ def schedule(path: str) -> None:
 
     from kubesim.scheduler.scenarios import ignored_fields, run_scenario
 
-    wrong: list[str] = []
-    for number, scenario in _scenarios(path):
+    problems: list[str] = []
+    for number, scenario in _read_scenarios(path):
         try:
-            scenario = _checked(scenario)
+            scenario = _as_json_object(scenario)
             print_warnings([f"{path}:{number}: {text}" for text in ignored_fields(scenario)])
-            answer = run_scenario(scenario)
+            decisions = run_scenario(scenario)
         except (ValueError, KeyError) as error:
             text = f"field {error} is missing" if isinstance(error, KeyError) else str(error)
-            wrong += [f"{path}:{number}: {sentence}" for sentence in text.splitlines()]
+            problems += [f"{path}:{number}: {sentence}" for sentence in text.splitlines()]
             continue
-        sys.stdout.buffer.write(orjson.dumps(answer) + b"\n")
+        sys.stdout.buffer.write(orjson.dumps(decisions) + b"\n")
         sys.stdout.buffer.flush()
-    if wrong:
-        raise BadInput("\n".join(wrong))
+    if problems:
+        raise BadInput("\n".join(problems))
 
 
-def _scenarios(path: str) -> Iterator[tuple[int, Any]]:
-    """Yield each scenario, or its JSON text, with its line. Standard input is answered line by line."""
+def _read_scenarios(path: str) -> Iterator[tuple[int, Any]]:
+    """Yield (line number, scenario), where a scenario is a parsed document or a line of JSON. Standard input is read lazily."""
     from kubesim.api import files
     from kubesim.api.problems import ManifestError
 
@@ -65,7 +65,7 @@ def _scenarios(path: str) -> Iterator[tuple[int, Any]]:
         raise BadInput(str(error)) from error
 
 
-def _checked(scenario: Any) -> dict[str, Any]:
+def _as_json_object(scenario: Any) -> dict[str, Any]:
     import orjson
 
     try:

@@ -30,16 +30,20 @@ class Simulation:
     dumps: Sequence[str]
 
     def read(self, paths: Sequence[str], pods: int = 0) -> "Contents":
-        """Read the manifests, the faults and the demand, and generate ``pods`` Pods."""
+        """Read the manifests, the fault scenario and the ``--demand`` table (load over time), and generate ``pods`` Pods.
+
+        Without ``--until``, a demand table also sets the length of the run.
+        """
         from kubesim.studies.contents import Contents
 
         contents = Contents.read(paths, pods, self.faults, self.recursive, self.create_namespaces)
-        if (end_ns := contents.read_demand(self.demand)) and self.until is None:
+        end_ns = contents.read_demand(self.demand)
+        if end_ns and self.until is None:
             self.until = f"{end_ns}ns"
         return contents
 
     def start(self, contents: "Contents", record: bool, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
-        """Build the cluster, and apply the contents."""
+        """Build the cluster and apply ``contents``. With ``follow``, also return a ``Flow`` that traces the first Deployment."""
         from kubesim.api.problems import Problem
 
         arguments = shared.cluster_arguments()
@@ -55,18 +59,18 @@ class Simulation:
         return cluster, flow
 
     def run(self, cluster: "Cluster") -> None:
-        """Run the cluster; say on stderr if it does not converge."""
-        printed = len(cluster.warnings)
+        """Run the cluster, then print new warnings on stderr, and the reason if it did not converge."""
+        printed_count = len(cluster.warnings)
         diagnosis = self._advance(cluster)
         if self.faults is not None:
             cluster.warnings += cluster.faults.without_effect()
         cluster.warnings += cluster._demand_warnings()
         if diagnosis:
             print_error(diagnosis)
-        print_warnings(cluster.warnings[printed:])
+        print_warnings(cluster.warnings[printed_count:])
 
     def repeat(self, cluster: "Cluster", contents: "Contents", seed: int) -> "Cluster":
-        """Make the same run with another seed, and print nothing but progress."""
+        """Repeat the run of ``cluster`` with another seed, and return the new cluster. Only progress is printed."""
         other = type(cluster)(config=replace(cluster.config, seed=seed))
         contents.apply(other)
         self._advance(other)

@@ -1,4 +1,4 @@
-"""``kubesim capacity``, ``drain``, ``outage`` and ``plan``: the questions of ``kubesim.whatif``, asked of a dump."""
+"""``kubesim capacity``, ``drain``, ``outage`` and ``plan``: run the what-if analyses of ``kubesim.whatif`` on a dump of a cluster."""
 
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
@@ -44,7 +44,7 @@ def capacity(manifests: tuple[str, ...], **options: Any) -> int:
     """
     from kubesim import whatif
 
-    return _ask(whatif.capacity, manifests, **options)
+    return _run_analysis(whatif.capacity, manifests, **options)
 
 
 @click.command()
@@ -70,7 +70,7 @@ def drain(nodes: tuple[str, ...], **options: Any) -> int:
 
     if bool(nodes) == bool(options["selector"]) and (nodes or not options["each"]):
         raise BadInput("expected either node names or -l SELECTOR, or --each node")
-    return _ask(whatif.drain, nodes, **options)
+    return _run_analysis(whatif.drain, nodes, **options)
 
 
 @click.command()
@@ -93,7 +93,7 @@ def outage(nodes: tuple[str, ...], **options: Any) -> int:
 
     if not (nodes or options["selector"] or options["each"]):
         raise BadInput("nothing to lose; expected node names, -l SELECTOR or --each")
-    return _ask(whatif.outage, nodes, **options)
+    return _run_analysis(whatif.outage, nodes, **options)
 
 
 @click.command()
@@ -123,11 +123,11 @@ def plan(manifests: tuple[str, ...], **options: Any) -> int:
     """
     from kubesim import whatif
 
-    return _ask(whatif.plan, manifests, **options)
+    return _run_analysis(whatif.plan, manifests, **options)
 
 
-def _ask(
-    question: Callable[..., "Answer"],
+def _run_analysis(
+    analysis: Callable[..., "Answer"],
     arguments: Sequence[str],
     *,
     dumps: Sequence[str],
@@ -135,12 +135,13 @@ def _ask(
     report: str | None,
     **options: Any,
 ) -> int:
+    """Load the cluster from ``dumps``, run ``analysis`` on it and print the result. Return 1 if that is harmful, else 0."""
     from kubesim.drive.session import steady_collector
 
     with shared.bad_input(), steady_collector():
         cluster = open_cluster(dumps, timeline_entries_max=0, record=False, **shared.cluster_arguments())
         with StatusLine() as line:
-            answer = question(cluster, *arguments, progress=line.show, **options)
+            answer = analysis(cluster, *arguments, progress=line.show, **options)
     if as_json:
         print_json(answer.as_dict())
     else:

@@ -16,15 +16,18 @@ SEED_MAX = 2**64 - 1
 
 
 class Branching:
-    """The base of a simulation that can be branched. A subclass names its kernel, and may add obstacles."""
+    """A base class that gives a simulation, such as ``Cluster``, the methods ``branch`` and ``branches``.
 
-    _other_copies = ""  # for the error of pickle and deepcopy
+    A subclass implements ``_branch_kernel``, which returns its discrete-event kernel. It may extend ``_branch_obstacle`` and ``_reseed``.
+    """
+
+    _other_copies = ""  # a subclass's hint at other ways to copy it, appended to the error of pickle and deepcopy
 
     def _branch_kernel(self) -> Kernel:
         raise NotImplementedError
 
     def _branch_obstacle(self) -> str:
-        """Why a forked process would not be an exact copy; empty if it would."""
+        """Return the reason why a forked process would not be an exact copy, or "" if it would be."""
         return "it is in the middle of an event" if self._branch_kernel().is_running else ""
 
     def _reseed(self, seed: int) -> None:
@@ -33,20 +36,20 @@ class Branching:
     def branch(
         self, function: Callable[[Self], Result], seed: int | None = None, *, progress: Callable[[str], object] | None = None
     ) -> Result:
-        """Call ``function(copy)`` on an exact copy, with its faults and callbacks, and return the result. This one does not change.
+        """Call ``function(copy)`` on an exact copy, including faults and callbacks, and return the result. The original does not change.
 
         The copy is a forked process, so its cost does not depend on the history, and whatever the function changes in memory is lost.
         Branches nest. An exception of the function is raised here.
 
         Args:
             function: Any function of one argument. Its result must be picklable.
-            seed: Changes all random draws from now on, those of the ``random`` module included. Without it, the copy goes on exactly
-                as this one would.
-            progress: Called here with each line that the function passes to ``kubesim.drive.child_process.report``.
+            seed: Changes all random draws from now on, those of the ``random`` module included. Without it, the copy continues
+                exactly as the original would.
+            progress: Called in this process with each line that the function passes to ``kubesim.drive.child_process.report``.
 
         Raises:
-            ForkError: It is served, has running spawned functions or operators, or is in the middle of an event; or the result cannot
-                be pickled.
+            ForkError: The simulation is served over the network, has running spawned functions or operators, or is in the middle of an
+                event; or the result cannot be pickled.
         """
         return self._run_branches([(function, seed)], 1, progress)[0]
 
@@ -57,11 +60,11 @@ class Branching:
         *,
         workers: int | None = None,
     ) -> list[Result]:
-        """Run many branches side by side, and return their results in order. These do not depend on ``workers``.
+        """Run many branches in parallel, and return their results in order. The results do not depend on ``workers``.
 
         Args:
-            functions: One function, which is called once for each seed; or several.
-            seeds: Seeds, or their number. With several functions, one for each.
+            functions: One function, which is called once for each seed, or an iterable of functions.
+            seeds: The seeds, or a number N for the seeds 0 to N-1. With several functions, there must be one seed for each.
             workers: How many run at a time. Default: the number of CPUs.
 
         Raises:
@@ -71,7 +74,7 @@ class Branching:
 
         if workers is not None and (not isinstance(workers, Integral) or workers < 1):
             raise ValueError(f"workers is {workers!r}; expected 1 or more")
-        return self._run_branches(_pairs(functions, seeds), workers or cpu_count(), None)
+        return self._run_branches(_pair_with_seeds(functions, seeds), workers or cpu_count(), None)
 
     def _run_branches(
         self, pairs: list[tuple[Callable[[Self], Result], int | None]], workers: int, progress: Callable[[str], object] | None
@@ -84,9 +87,9 @@ class Branching:
         obstacle = self._branch_obstacle() if hasattr(os, "fork") else "this system has no os.fork"
         if obstacle:
             raise ForkError(f"the {type(self).__name__} cannot be copied: {obstacle}")
-        return in_children((partial(self._in_branch, *pair) for pair in pairs), workers, progress)
+        return in_children((partial(self._call_in_child, *pair) for pair in pairs), workers, progress)
 
-    def _in_branch(self, function: Callable[[Self], Result], seed: int | None) -> Result:
+    def _call_in_child(self, function: Callable[[Self], Result], seed: int | None) -> Result:
         if seed is not None:
             self._reseed(int(seed))
             random.seed(self._branch_kernel().seed)
@@ -97,8 +100,8 @@ class Branching:
         raise TypeError(f"a {name} cannot be pickled or copied as an object; branch() calls a function on a copy{self._other_copies}")
 
 
-def _pairs(functions: Result | Iterable[Result], seeds: int | Iterable[int | None] | None) -> list[tuple[Result, int | None]]:
-    """The function and the seed of each branch."""
+def _pair_with_seeds(functions: Result | Iterable[Result], seeds: int | Iterable[int | None] | None) -> list[tuple[Result, int | None]]:
+    """Return (function, seed) for each branch."""
     if seeds is None:
         if not isinstance(functions, Iterable):
             raise ValueError("seeds is missing; expected the seeds with which to call the function, or their number")

@@ -1,4 +1,7 @@
-"""Call functions in forked processes, where they can change anything without effect on the caller."""
+"""Call functions in forked processes, where they can change anything without affecting the caller. ``Cluster.branch`` is built on this.
+
+A child sends pickled (kind, value) messages through a pipe: progress lines, the modules it has imported, and finally its result or error.
+"""
 
 import gc
 import os
@@ -31,30 +34,32 @@ class _ProcessState:
 
     def __init__(self, to_parent: Connection | None = None) -> None:
         self.to_parent = to_parent
-        # Held while a pipe's write end is open here: a sibling that inherited it would hide the death of its child.
-        self.forking = threading.Lock()
+        # Held while the write end of a new child's pipe is open in this process. If another thread forked meanwhile, its child
+        # would inherit that end, and the pipe would not report EOF when the first child dies.
+        self.fork_lock = threading.Lock()
 
 
 _states = [_ProcessState()]  # one per ancestor process; the last is this process's
 
 
 def in_child(function: Callable[[Progress], Result], progress: Progress | None = None) -> Result:
-    """Call a function in a child process; pass on its progress, and its result or exception."""
+    """Call ``function(report)`` in a child process, and return its result or raise its exception. ``progress`` gets the reported lines."""
     return in_children([lambda: function(report)], 1, progress)[0]
 
 
 def in_children(functions: Iterable[Callable[[], Result]], workers: int, progress: Progress | None = None) -> list[Result]:
-    """Call each function in a child of its own, ``workers`` at a time, and return the results in order.
+    """Call each function in a separate child process, ``workers`` at a time, and return the results in order.
 
-    Of the functions that raise, the first in order decides the exception, however the children were scheduled.
+    If several functions raise, the exception of the one that comes first in ``functions`` is raised, whichever finished first.
     """
-    waiting = enumerate(functions)
+    unstarted = enumerate(functions)
     running: dict[Any, _Child] = {}  # by connection
     results: dict[int, Result] = {}
     failure: BaseException | None = None
     try:
         while True:
-            for index, function in islice(waiting, workers - len(running) if failure is None else 0):
+            free_slots = workers - len(running) if failure is None else 0
+            for index, function in islice(unstarted, free_slots):
                 child = _Child(index, function)
                 running[child.connection] = child
             if not running:
@@ -69,7 +74,7 @@ def in_children(functions: Iterable[Callable[[], Result]], workers: int, progres
                 for later in [each for each in running.values() if each.index >= child.index]:
                     running.pop(later.connection).end()
             elif kind == IMPORTED:
-                _import(value)
+                _preload(value)
             elif progress is not None:
                 progress(value)
     finally:
@@ -92,7 +97,7 @@ def cpu_count() -> int:
 
 
 def end_with_parent(parent: int) -> None:
-    """Exit this process as soon as its parent, which has this id, has ended, also in the middle of a computation."""
+    """Start a thread that exits this process once its parent, whose PID is ``parent``, has ended."""
 
     def watch() -> None:
         while os.getppid() == parent:
@@ -110,17 +115,17 @@ class _Child:
         parent = os.getpid()
         random_state = random.getstate()
         _flush_output()  # or both processes would write what is buffered
-        with _states[-1].forking:
+        with _states[-1].fork_lock:
             self.connection, writer = Pipe(duplex=False)
             with warnings.catch_warnings():
-                warnings.simplefilter("ignore", DeprecationWarning)  # about other threads, whose locks the child does not use
+                warnings.simplefilter("ignore", DeprecationWarning)  # it warns of other threads, whose locks the child never takes
                 self._pid = os.fork()
             if self._pid:
                 writer.close()
                 return
         self.connection.close()
         random.setstate(random_state)  # Python reseeds it from the operating system in a child
-        _serve(function, writer, parent)
+        _child_main(function, writer, parent)
 
     def receive(self) -> tuple[int, Any]:
         """Wait for the next message, and return its kind and value."""
@@ -142,7 +147,8 @@ class _Child:
             os.waitpid(self._pid, 0)
 
 
-def _serve(function: Callable[[], object], writer: Connection, parent: int) -> NoReturn:
+def _child_main(function: Callable[[], object], writer: Connection, parent: int) -> NoReturn:
+    """Call ``function`` in the child, send its result or exception to the parent, and exit."""
     try:
         _states.append(_ProcessState(writer))
         gc.freeze()  # collecting the parent's objects would copy every page, and run their finalizers
@@ -150,39 +156,39 @@ def _serve(function: Callable[[], object], writer: Connection, parent: int) -> N
         end_with_parent(parent)
         module_count = len(sys.modules)
         try:
-            message = _packed_result(function())
+            message = _pickle_result(function())
         except BaseException as error:
-            message = _packed_error(error)
+            message = _pickle_error(error)
         _flush_output()
-        if names := _own_modules(module_count):
+        if names := _modules_imported_since(module_count):
             writer.send((IMPORTED, names))
         writer.send_bytes(message)
     finally:
         os._exit(0)
 
 
-def _own_modules(start: int) -> list[str]:
-    """The modules of kubesim and numpy from a position in ``sys.modules`` on, without aliases."""
+def _modules_imported_since(start: int) -> list[str]:
+    """Return the kubesim and numpy modules in ``sys.modules`` from position ``start`` on, leaving out aliases."""
     modules = list(sys.modules.items())[start:]
     return [name for name, module in modules if name.startswith(("kubesim.", "numpy.")) and getattr(module, "__name__", "") == name]
 
 
-def _import(names: Iterable[str]) -> None:
-    """Import what a child had to, so that later children inherit it. Imports can cost more than a short branch."""
+def _preload(names: Iterable[str]) -> None:
+    """Import the modules that a child imported, so that later children inherit them. Imports can take longer than a child's work."""
     for name in names:
         with suppress(ImportError):
             import_module(name)
 
 
-def _packed_result(result: object) -> bytes:
+def _pickle_result(result: object) -> bytes:
     try:
         return pickle.dumps((RESULT, result))
     except Exception as error:
         raise ForkError(f"the result of the branch cannot be pickled, so it cannot be returned: {error}") from None
 
 
-def _packed_error(error: BaseException) -> bytes:
-    """The exception with its traceback as a note; only the traceback if it does not survive pickling."""
+def _pickle_error(error: BaseException) -> bytes:
+    """Pickle ``error`` with its traceback as a note. If it does not survive pickling, send a RuntimeError with the traceback."""
     trace = "".join(traceback.format_exception(error))
     try:
         error.add_note(trace)

@@ -12,7 +12,7 @@ def post_json(url: str, body: dict[str, Any], timeout_ns: int) -> Any:
 
     request = Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
     try:
-        with urlopen(request, timeout=timeout_ns / SECOND) as answer:
-            return json.load(answer)
+        with urlopen(request, timeout=timeout_ns / SECOND) as response:
+            return json.load(response)
     except ValueError as error:
         raise OSError(f'Post "{url}": the response is not JSON: {error}') from error

@@ -1,8 +1,10 @@
-"""The wall-clock driver: a kernel runs on an asyncio event loop, in real time or a multiple of it.
+"""The wall-clock driver: runs a simulation kernel as a guest on an asyncio event loop, in real time or a multiple of it.
 
-Code that handles input calls ``wake()`` first, so that the kernel's time is current. The end of that loop iteration runs ``work``, the
-kernel's due events, then ``flush``, once for all the input of the iteration. A kernel that cannot keep up works in slices, so that
-requests are answered in between. Its time then lags until it has caught up; it never goes back.
+Code that handles input calls ``wake()`` first, so that the kernel's time is current. The driver then runs the ``work`` callbacks, the
+kernel's due events and the ``flush`` callbacks, once for all the input of that loop iteration.
+
+A kernel that cannot keep up runs a limited number of events at a time, so that the loop can serve requests in between. Its time then lags
+behind the wall clock until it has caught up, but it never goes back.
 """
 
 import time
@@ -15,7 +17,7 @@ from kubesim.kernel.time import SECOND
 
 
 class Guest:
-    """Runs a kernel from now on, at ``factor`` virtual seconds per second of ``clock_ns`` and at most ``slice_events`` at a time."""
+    """Runs ``kernel`` at ``factor`` virtual seconds per second of ``clock_ns``, at most ``slice_events`` events at a time."""
 
     def __init__(
         self,
@@ -28,13 +30,13 @@ class Guest:
         if not 0 < factor < float("inf"):
             raise ValueError(f"factor is {factor}; expected a finite number above 0: virtual seconds per real second")
         self.kernel, self.factor = kernel, factor
-        self.is_watched: Callable[[], bool] = bool  # whether ``advance`` must yield to the loop after each instant
+        self.is_watched: Callable[[], bool] = bool  # whether a client has a watch open; see ``run_ahead``
         self.work: list[Callable[[], object]] = []
         self.flush: list[Callable[[], object]] = []
         self._loop, self._clock_ns, self._slice_events = loop, clock_ns, slice_events
         self._clock_start_ns, self._start_ns = clock_ns(), kernel.now_ns
         self._timer: Handle | None = None
-        self._timer_ns = -1
+        self._timer_ns = -1  # the virtual time for which ``_timer`` is set; -1 if the kernel has no events
         self._is_scheduled = self._is_stopped = False
 
     def now_ns(self) -> int:
@@ -43,12 +45,12 @@ class Guest:
         return self._start_ns + (elapsed_ns if self.factor == 1.0 else int(elapsed_ns * self.factor))
 
     def wake(self) -> None:
-        """Bring the kernel's time up to date, and run again before the loop waits."""
+        """Bring the kernel's time up to date, and call ``soon``."""
         self.kernel.run_due(self.now_ns(), self._slice_events)
         self.soon()
 
     def soon(self) -> None:
-        """Run before the loop waits again."""
+        """Schedule ``work``, the due events and ``flush`` to run before the loop next waits for input."""
         if not self._is_scheduled:
             self._is_scheduled = True
             self._loop.call_soon(self._on_soon)
@@ -78,14 +80,18 @@ class Guest:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_ns = time_ns
-        self._timer = None if time_ns < 0 else self._loop.call_later(max(time_ns - self.now_ns(), 0) / SECOND / self.factor, self._on_timer)
+        if time_ns < 0:
+            self._timer = None
+        else:
+            delay_seconds = max(time_ns - self.now_ns(), 0) / SECOND / self.factor
+            self._timer = self._loop.call_later(delay_seconds, self._on_timer)
 
     async def advance(self, duration_ns: int, until: Callable[[], bool] | None = None) -> bool:
-        """Skip ahead by a duration, or until ``until`` holds; return whether it did."""
-        held = await run_ahead(self.kernel, self.now_ns() + duration_ns, until, self.is_watched)
+        """Skip ahead by ``duration_ns`` at full speed, or until ``until()`` is true. Return whether it became true."""
+        is_reached = await run_ahead(self.kernel, self.now_ns() + duration_ns, until, self.is_watched)
         self._start_ns += max(self.kernel.now_ns - self.now_ns(), 0)
         self.wake()
-        return held
+        return is_reached
 
     def stop(self) -> None:
         """Stop running the kernel."""

@@ -1,4 +1,4 @@
-"""Dump a cluster through the user's kubectl. Only ``kubectl get`` is ever run."""
+"""Dump the objects of a real cluster to a file, for ``kubesim snapshot``. It uses the user's kubectl, and runs only ``kubectl get``."""
 
 import os
 import subprocess
@@ -34,29 +34,33 @@ Notify = Callable[[str], object]
 
 
 class Dumper:
-    """One dump. ``command`` is kubectl with its global flags; ``counts`` (by kind) and ``warnings`` fill as it is written."""
+    """Writes one dump. ``counts`` (objects by kind) and ``warnings`` are filled in along the way.
+
+    ``command`` is kubectl with its global flags. ``keep_values`` turns off most redaction. ``progress`` receives status lines, and
+    ``on_message`` what kubectl prints on stderr.
+    """
 
     def __init__(self, command: Sequence[str], keep_values: bool, progress: Notify, on_message: Notify = lambda line: None) -> None:
         self._command = command
         self._keep_values = keep_values
         self._progress = progress
         self._on_message = on_message
-        self._shown: set[str] = set()
-        self._more: Sequence[str] = ()
+        self._forwarded_lines: set[str] = set()
+        self._extra_resources: Sequence[str] = ()
         self._kinds: list[str] = []
         self.counts: Counter[str] = Counter()
         self.warnings: list[str] = []
 
     def write(self, path: str | Path, more: Sequence[str] = ()) -> None:
-        """Dump the usual resources and ``more``. Raises SnapshotError, and then leaves an existing file as it was."""
-        self._more = more
+        """Dump the default resources and those in ``more``. Raises SnapshotError, in which case an existing file is unchanged."""
+        self._extra_resources = more
         header = {"type": saved.DUMP, "kinds": self._kinds, "warnings": self.warnings}
         saved.write_list(path, self._objects(list(dict.fromkeys((*more, *OPTIONAL, *RESOURCES)))), header)
 
     def _objects(self, resources: Sequence[str]) -> Iterator[Object]:
         for number, resource in enumerate(resources, 1):
             self._progress(f"reading {resource} ({number} of {len(resources)})")
-            for document in documents(self._get(resource), f"kubectl get {resource}"):
+            for document in documents(self._list_resource(resource), f"kubectl get {resource}"):
                 for obj in document.get("items") or ():
                     redact(obj, self._keep_values)
                     self.counts[obj["kind"]] += 1
@@ -66,10 +70,11 @@ class Dumper:
         if not self.counts["Node"]:
             raise SnapshotError("kubectl lists no Nodes, and no command can use a dump without them; expected read access to nodes")
 
-    def _get(self, resource: str) -> bytes:
+    def _list_resource(self, resource: str) -> bytes:
+        """Return the JSON list of a resource, or no bytes if listing it is forbidden or the cluster does not serve it."""
         # With --request-timeout, kubectl ignores its in-cluster configuration.
         timeout = [] if "KUBERNETES_SERVICE_HOST" in os.environ else [f"--request-timeout={REQUEST_TIMEOUT}"]
-        status, output, lines = self._run([*self._command, "get", "--all-namespaces", "--output=json", *timeout, "--", resource])
+        status, output, lines = self._run_kubectl([*self._command, "get", "--all-namespaces", "--output=json", *timeout, "--", resource])
         if status and any(FORBIDDEN in line for line in lines):
             if resource not in OPTIONAL:
                 self.warnings.append(f"listing {resource} was forbidden, so the dump lacks them")
@@ -78,14 +83,14 @@ class Dumper:
         if status and not is_unserved:
             cause = "\n".join(list(dict.fromkeys(lines))[-ERROR_LINES_MAX:]) or f"exit status {status}"
             raise SnapshotError(f"kubectl get {resource} failed: {cause}")
-        if is_unserved and resource in self._more:
+        if is_unserved and resource in self._extra_resources:
             self.warnings.append(f"the cluster does not serve {resource}")
         if resource in RESOURCES:
             self._kinds.append(KINDS.by_resource(resource).kind)
         return output
 
-    def _run(self, command: Sequence[str]) -> tuple[int, bytes, list[str]]:
-        """Return kubectl's exit status, output and messages. Messages are also passed on at once: one may ask the user to sign in."""
+    def _run_kubectl(self, command: Sequence[str]) -> tuple[int, bytes, list[str]]:
+        """Return kubectl's exit status, stdout and stderr lines. Stderr is also forwarded live, since it may hold a login prompt."""
         lines = []
         with TemporaryFile() as output:
             try:
@@ -93,15 +98,15 @@ class Dumper:
             except OSError as error:
                 raise SnapshotError(f"{command[0]} cannot be run: {error.strerror}; install kubectl, or name it with --kubectl") from None
             with process:
-                # not by line: a prompt has no newline
+                # Read chunks instead of lines, because a prompt does not end with a newline.
                 while process.stderr and (chunk := os.read(process.stderr.fileno(), MESSAGE_BYTES_MAX)):
                     lines += [line for line in chunk.decode(errors="replace").splitlines() if line.strip()]
-                    self._pass_on(chunk.decode(errors="replace"))
+                    self._forward_messages(chunk.decode(errors="replace"))
             output.seek(0)
             return process.returncode, output.read(), lines
 
-    def _pass_on(self, text: str) -> None:
+    def _forward_messages(self, text: str) -> None:
         for line in text.splitlines():
-            if line.strip() and FORBIDDEN not in line and UNSERVED not in line and line not in self._shown:
-                self._shown.add(line)
+            if line.strip() and FORBIDDEN not in line and UNSERVED not in line and line not in self._forwarded_lines:
+                self._forwarded_lines.add(line)
                 self._on_message(line)

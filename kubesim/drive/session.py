@@ -1,4 +1,4 @@
-"""What drivers share: the reasons to stop, Ctrl-C handling, and opt-in tuning of the garbage collector."""
+"""Helpers for running a simulation kernel: the reasons why a run stops, Ctrl-C handling, and opt-in tuning of the garbage collector."""
 
 import _signal as signal  # type: ignore[import-not-found]  # ``signal`` tries to make an enum of each handler, which costs 20 µs
 import gc
@@ -11,8 +11,8 @@ from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.loop import Kernel
 
 QUIET = "quiet"  # nothing is left to do
-DEADLINE = "deadline"  # the time asked for has come
-PREDICATE = "predicate"  # the condition asked for holds
+DEADLINE = "deadline"  # the requested time was reached
+PREDICATE = "predicate"  # the caller's predicate became true
 STOPPED = "stopped"  # an event handler called kernel.stop()
 
 # For a process that kubesim owns. A run creates almost no cyclic garbage, so frequent collections only rescan live objects.
@@ -21,8 +21,8 @@ GC_THRESHOLDS = (100_000, 50, 10)
 
 @contextmanager
 def session(kernel: Kernel) -> Iterator[None]:
-    """Wrap a kernel run: defer Ctrl-C until the current event ends, then raise KeyboardInterrupt."""
-    if kernel.is_running:  # a nested call from a spawned function; the driver's session is already open
+    """Wrap a kernel run. It postpones older garbage collections, and defers Ctrl-C until the current event has ended."""
+    if kernel.is_running:  # a nested run, started from inside an event; the outer run has opened the session
         yield
         return
     if not kernel.dispatched_count:  # a new simulation, so an earlier one may be garbage by now
@@ -65,11 +65,13 @@ def interruptible(kernel: Kernel) -> Iterator[Callable[[], bool]]:
         pressed = True
         kernel.stop()
 
-    ours = threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGINT) is signal.default_int_handler
-    if ours:
+    may_install_handler = (
+        threading.current_thread() is threading.main_thread() and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    )
+    if may_install_handler:
         signal.signal(signal.SIGINT, on_interrupt)
     try:
         yield lambda: pressed
     finally:
-        if ours:
+        if may_install_handler:
             signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -16,13 +16,14 @@ SLICE_EVENTS = 2_000  # kernel events per event loop iteration
 async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | None, is_watched: Callable[[], bool]) -> bool:
     """Run a kernel to ``end_ns`` at full speed, or until ``until()`` is true after an instant. Return whether it became true.
 
-    Yields to the event loop regularly, and after each instant while ``is_watched()``, so that clients see changes in time order. Other
-    tasks may advance the kernel meanwhile, even past ``end_ns``.
+    An instant is all the events of one virtual time. This yields to the event loop regularly. While ``is_watched()`` reports that a client
+    has a watch open, it yields after each instant, so that the client sees changes in time order. Other tasks may advance the kernel
+    meanwhile, even past ``end_ns``.
     """
     kernel.run_due(kernel.now_ns)
     while until is None or not until():
         next_ns = kernel.next_time()
-        if not 0 <= next_ns <= end_ns:
+        if not 0 <= next_ns <= end_ns:  # next_ns is negative if there are no events
             kernel.run_due(max(end_ns, kernel.now_ns))
             return until is not None and until()
         if until is not None or is_watched():
@@ -34,13 +35,13 @@ async def run_ahead(kernel: Kernel, end_ns: int, until: Callable[[], bool] | Non
 
 
 class Stepped:
-    """Runs a kernel on an event loop. While ``is_watched()`` is true, the loop runs after each instant so that clients see it."""
+    """Runs a kernel on an event loop with a paused clock. For ``is_watched``, see ``run_ahead``."""
 
     def __init__(self, kernel: Kernel, loop: AbstractEventLoop, is_watched: Callable[[], bool] = bool) -> None:
         self.kernel = kernel
         self.is_watched = is_watched
         self._loop = loop
-        self._is_pumping = False
+        self._is_scheduled = False
         self._is_stopped = False
 
     def now_ns(self) -> int:
@@ -49,12 +50,12 @@ class Stepped:
 
     def wake(self) -> None:
         """Schedule the events of the current instant to run before the loop next waits."""
-        if not self._is_pumping:
-            self._is_pumping = True
-            self._loop.call_soon(self._pump)
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._run_due_events)
 
-    def _pump(self) -> None:
-        self._is_pumping = False
+    def _run_due_events(self) -> None:
+        self._is_scheduled = False
         kernel = self.kernel
         if not self._is_stopped and kernel.run_due(kernel.now_ns, SLICE_EVENTS) >= SLICE_EVENTS:
             self.wake()

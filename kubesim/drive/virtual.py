@@ -25,9 +25,9 @@ def run(
     Returns QUIET, DEADLINE, PREDICATE or STOPPED. With ``until_quiet`` it also returns QUIET once only background timers remain, which is
     the cheapest way to wait for an idle cluster.
 
-    ``predicate`` is called at the start and after each instant that had events, never within one, so it must be cheap. Calling
-    ``kernel.stop()`` from an event avoids that cost. ``progress()`` is called about every BATCH_EVENTS events. The clock advances to
-    ``until_ns`` even if the event queue empties earlier.
+    ``predicate`` is called at the start and after each instant (all the events of one virtual time), so it must be cheap.
+    Calling ``kernel.stop()`` from an event avoids that cost. ``progress()`` is called about every BATCH_EVENTS events. The clock advances
+    to ``until_ns`` even if the event queue empties earlier.
 
     Raises ValueError if ``until_ns`` is in the past. Ctrl-C raises KeyboardInterrupt between two events, and the run can be resumed.
     """
@@ -50,10 +50,10 @@ def _run(
     while True:
         if predicate is not None and predicate():
             return PREDICATE
-        deadline_ns = kernel.next_time()
-        if until_quiet and kernel.quiet and deadline_ns != kernel.now_ns:
+        next_event_ns = kernel.next_time()  # negative if there are no events
+        if until_quiet and kernel.quiet and next_event_ns != kernel.now_ns:
             return QUIET
-        if deadline_ns < 0 or deadline_ns > limit_ns:
+        if next_event_ns < 0 or next_event_ns > limit_ns:
             if until_ns is None:
                 return QUIET
             kernel.run_due(until_ns)
@@ -61,7 +61,7 @@ def _run(
         if predicate is None:
             kernel.drain(limit_ns, next_progress - kernel.dispatched_count, until_quiet)
         else:
-            kernel.drain(deadline_ns)
+            kernel.drain(next_event_ns)
         if kernel.stopped():
             return STOPPED
         if kernel.dispatched_count >= next_progress:

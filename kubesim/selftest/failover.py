@@ -1,4 +1,8 @@
-"""How writes fare while a host of a highly available control plane fails: ``python -m kubesim.selftest.failover``."""
+"""Measures how writes fare while a host of a highly available control plane fails.
+
+``python -m kubesim.selftest.failover`` prints a table with one row for each fault and host, and exits with 1 if an acknowledged write was
+lost.
+"""
 
 from typing import Any, NamedTuple
 
@@ -10,11 +14,11 @@ from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
 from kubesim.report import Report, Section
 
-UNDO = {"kill": "restart", "pause": "resume", "isolate": "rejoin"}
+RECOVERY_METHODS = {"kill": "restart", "pause": "resume", "isolate": "rejoin"}  # a host's fault method -> the method that ends it
 
 
 class Prober:
-    """A client that creates ConfigMaps, each with one request, and records the responses."""
+    """A client that creates ConfigMaps, with a single attempt for each, and records the responses."""
 
     def __init__(self, cluster: Cluster, name: str = "prober") -> None:
         assert isinstance(cluster.parts, HAControlPlane), "expected a multi-host control plane"
@@ -48,7 +52,10 @@ class Prober:
             self.cluster.run_for(Nanoseconds(pause_ns))
 
     def recovery_ns(self, begin_ns: int, end_ns: int) -> int:
-        """The time from ``begin_ns`` until writes succeed for good, of those sent before ``end_ns``; the whole span if they never do."""
+        """Return the time from ``begin_ns`` to the acknowledgement of the first write after which none failed.
+
+        Only writes sent between ``begin_ns`` and ``end_ns`` count. If the last of them failed, the result is the whole span.
+        """
         recovered_ns = end_ns
         for number in reversed(range(self.tried_count)):
             if begin_ns <= self.sent_ns[number] < end_ns:
@@ -58,13 +65,13 @@ class Prober:
         return recovered_ns - begin_ns
 
     def lost(self) -> list[str]:
-        """The ConfigMaps that were acknowledged and do not exist."""
-        there = {obj["metadata"]["name"] for obj in self.cluster.list("ConfigMap", "default")}
-        return sorted(self.acknowledged.keys() - there)
+        """Return the names of the ConfigMaps that were acknowledged but do not exist."""
+        existing = {obj["metadata"]["name"] for obj in self.cluster.list("ConfigMap", "default")}
+        return sorted(self.acknowledged.keys() - existing)
 
 
 class KillRow(NamedTuple):
-    """One row of the kill table: the time until writes succeed after the fault begins (``recovery_ns``) and ends (``return_ns``)."""
+    """The outcome of one fault on one host: counts of writes, and how long it took until writes succeeded again."""
 
     fault: str
     host: str
@@ -74,21 +81,21 @@ class KillRow(NamedTuple):
     failed: int
     retried: int
     lost: int
-    recovery_ns: int
-    return_ns: int
+    recovery_ns: int  # measured from the start of the fault
+    return_ns: int  # measured from the end of the fault
 
 
 def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0, requests: int = 600) -> KillRow:
     """Write steadily while ``fault`` (kill, pause or isolate) is injected into a host and ended, and count the outcomes."""
     prober = Prober(cluster)
-    pace_ns = int(down_seconds * 1.5 * SECOND) // requests
-    prober.run(requests // 6, pace_ns)
-    hit_ns = cluster.kernel.now_ns
+    interval_ns = int(down_seconds * 1.5 * SECOND) // requests
+    prober.run(requests // 6, interval_ns)
+    fault_start_ns = cluster.kernel.now_ns
     getattr(cluster.hosts[host], fault)()
-    prober.run(requests * 4 // 6, pace_ns)
-    back_ns = cluster.kernel.now_ns
-    getattr(cluster.hosts[host], UNDO[fault])()
-    prober.run(requests - prober.tried_count, pace_ns)
+    prober.run(requests * 4 // 6, interval_ns)
+    fault_end_ns = cluster.kernel.now_ns
+    getattr(cluster.hosts[host], RECOVERY_METHODS[fault])()
+    prober.run(requests - prober.tried_count, interval_ns)
     end_ns = cluster.kernel.now_ns
     cluster.run_for("20s")
     return KillRow(
@@ -100,15 +107,15 @@ def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0
         prober.failed_count,
         prober.link.retried_count,
         len(prober.lost()),
-        prober.recovery_ns(hit_ns, back_ns),
-        prober.recovery_ns(back_ns, end_ns),
+        prober.recovery_ns(fault_start_ns, fault_end_ns),
+        prober.recovery_ns(fault_end_ns, end_ns),
     )
 
 
 def print_table(seed: int = 0) -> int:
-    """Print the kill table of three control plane nodes; return how many writes were lost."""
+    """Print the outcome of each fault on each host of a three-node control plane. Return how many writes were lost."""
     hosts = ("master-1", "master-2", "master-3", "lb-1", "lb-2")
-    rows = [kill_row(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in UNDO for host in hosts]
+    rows = [kill_row(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in RECOVERY_METHODS for host in hosts]
     columns = ("fault", "host", "down s", "tried", "acked", "failed", "retried", "lost", "recovered", "after return")
     cells = [(*row[:8], *(f"{time_ns / SECOND:.3f} s" for time_ns in row[8:])) for row in rows]
     lost = sum(row.lost for row in rows)

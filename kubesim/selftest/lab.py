@@ -1,4 +1,7 @@
-"""A ``Cluster`` whose controller manager meets API faults, restarts on demand, and may have controllers with bugs."""
+"""``Lab``: a small cluster for testing the built-in controllers, used by the known-bug scenarios and the controller tests.
+
+Its controller manager is subject to API faults, can be restarted, and can run faulty replacements of controllers.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Any, cast
@@ -21,12 +24,12 @@ class Lab:
     """A cluster without a default StorageClass, and shorthands for the namespace ``default``.
 
     Args:
-        mode: The controller manager's: "1.36", or "pre-1.36" for one that does not wait for its own writes.
-        nodes: How many.
-        faulty: Controllers that replace those of their name.
-        seed: The cluster's.
-        has_all: Also run the controllers for external clients and for a cloud.
-        client: The controller manager's API client.
+        mode: The Kubernetes version to imitate. In "1.36" controllers wait until their caches show their own writes; in "pre-1.36" not.
+        nodes: The number of nodes.
+        faulty: Controllers that replace the built-in ones with the same names.
+        seed: The random seed of the cluster.
+        has_all: Also run the cloud provider's controllers, and those whose output only external clients read.
+        client: The class of the controller manager's API client.
     """
 
     def __init__(
@@ -41,32 +44,32 @@ class Lab:
         self._mode, self._has_all, self._client = mode, has_all, client
         self._faulty = {controller.name: controller for controller in faulty}
         self.cluster = Cluster(nodes, seed, model=RecordedModel(seed), record=False, timeline_entries_max=0)
-        self._plane = cast(LocalControlPlane, self.cluster.parts)
-        self.kernel, self.server, self.kubelets = self.cluster.kernel, self._plane.apiserver, self._plane.kubelets
+        self._control_plane = cast(LocalControlPlane, self.cluster.parts)
+        self.kernel, self.server, self.kubelets = self.cluster.kernel, self._control_plane.apiserver, self._control_plane.kubelets
         self.cluster.delete("StorageClass", STORAGE_CLASS)
         self.writes: list[tuple[str, str, Object]] = []  # verb, resource (with its subresource), object
-        self.server.audit.append(self._note)
+        self.server.audit.append(self._record_write)
         self.restart_controllers()
         self.run(15)
 
-    def _note(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
+    def _record_write(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
         resource = f"{request.resource}/{request.subresource}" if request.subresource else request.resource
         self.writes.append((request.verb, resource, obj))
 
     def made(self, resource: str) -> int:
-        """How many objects of a resource have been created."""
+        """Return how many objects of ``resource`` have been created, including those deleted since."""
         return sum(1 for verb, written, _ in self.writes if (verb, written) == ("create", resource))
 
     def stop_controllers(self) -> None:
         """Kill the controller manager."""
-        self._plane.crash(CONTROLLER_MANAGER, "")
+        self._control_plane.crash(CONTROLLER_MANAGER, "")
 
     def restart_controllers(self) -> None:
         """Replace the controller manager by one with empty caches."""
         self.stop_controllers()
-        self.link = self._client(self._plane.link(CONTROLLER_MANAGER), self.cluster.supervisor.faults)
+        self.link = self._client(self._control_plane.link(CONTROLLER_MANAGER), self.cluster.supervisor.faults)
         controllers = [self._faulty.get(each.name, each) for each in all_controllers(self._has_all, self._has_all)]
-        self.manager = self._plane.controllers = ControllerManager(self.kernel, self.link, controllers, mode=self._mode)
+        self.manager = self._control_plane.controllers = ControllerManager(self.kernel, self.link, controllers, mode=self._mode)
         self.manager.start()
 
     def inject(self, kind: str, **parameters: Any) -> None:
@@ -95,7 +98,7 @@ class Lab:
         return stored
 
     def merge(self, resource: str, name: str, body: Object, subresource: str = "") -> Object:
-        """A merge patch."""
+        """Apply a JSON merge patch, and return the stored object."""
         stored: Object = self.call(patch(resource, "default", name, body, "merge", subresource))
         return stored
 
@@ -109,12 +112,12 @@ class Lab:
         return obj
 
     def all(self, resource: str, **options: Any) -> list[Object]:
-        """All objects of a resource in the namespace default."""
+        """List the objects of ``resource`` in the namespace default."""
         items: list[Object] = self.call(list_(resource, "default", **options))["items"]
         return items
 
     def living(self) -> list[Object]:
-        """The Pods that have not ended and are not being deleted."""
+        """Return the active Pods: those that have not finished and are not being deleted."""
         return [
             pod
             for pod in self.all("pods")
@@ -126,12 +129,12 @@ class Lab:
         self.cluster.run_for(Nanoseconds(seconds * SECOND))
 
     def run_until(self, predicate: Callable[[], bool], seconds: float = 60) -> None:
-        """Run until something holds. Raises NotConverged."""
+        """Run until ``predicate()`` is true. Raises NotConverged after ``seconds`` of virtual time."""
         self.cluster.run_until(lambda _: predicate(), Nanoseconds(seconds * SECOND))
 
 
 def template(app: str, annotations: dict[str, str] | None = None, **spec: Any) -> Object:
-    """A Pod template."""
+    """Return a Pod template with the label ``app``. ``spec`` is merged into the Pod's spec."""
     metadata: Object = {"labels": {"app": app}}
     if annotations:
         metadata["annotations"] = annotations
@@ -142,13 +145,13 @@ def template(app: str, annotations: dict[str, str] | None = None, **spec: Any) -
 
 
 def workload(kind: str, name: str, **spec: Any) -> Object:
-    """A workload of apps/v1 that selects its own Pods."""
+    """Return an apps/v1 workload of ``kind`` that selects the Pods labelled ``app: NAME``."""
     spec.setdefault("template", template(name))
     body = {"selector": {"matchLabels": {"app": name}}, **spec}
     return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name, "namespace": "default"}, "spec": body}
 
 
 def job(name: str, annotations: dict[str, str] | None = None, **spec: Any) -> Object:
-    """A Job whose Pods are not restarted in place."""
+    """Return a Job with ``restartPolicy: Never``. ``annotations`` go on its Pods."""
     body = {"template": template(name, annotations, restartPolicy="Never"), **spec}
     return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name, "namespace": "default"}, "spec": body}

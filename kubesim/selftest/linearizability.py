@@ -1,11 +1,11 @@
 """Decide whether a history of concurrent operations is linearizable: as if each took effect at one instant between call and return.
 
-The algorithm is that of Wing and Gong with Lowe's memory of visited configurations, as in Porcupine (anishathalye/porcupine):
+The algorithm is that of Wing and Gong with Lowe's cache of visited configurations, as in Porcupine (anishathalye/porcupine):
 operations are lifted from a doubly linked list of calls and returns, and a configuration (which operations took effect, and the
 state after them) is explored once. An operation whose outcome is unknown returns at infinity: it may take effect at any later
 time, or never. Deciding is exponential at worst; a model's ``partition`` (by key) is what keeps real histories small.
 
-It needs no revisions, so the tests use it as the reference of ``Quorum.check``.
+``Quorum.check`` relies on etcd's revisions to order operations. This checker does not, so the tests use it to cross-check that method.
 """
 
 from collections.abc import Callable, Generator, Hashable, Iterable, Sequence
@@ -15,7 +15,7 @@ State = Hashable
 
 
 class Operation(NamedTuple):
-    """One operation of one client. ``call`` and ``return_`` are positions in any total order; ``return_`` None: it never returned."""
+    """One operation of one client. ``call`` and ``return_`` are positions in any total order. ``return_`` is None if it never returned."""
 
     input: Any
     output: Any
@@ -36,7 +36,7 @@ REFUSED = object()
 
 
 class Verdict(NamedTuple):
-    """Unless ``ok``, ``stuck`` is the longest valid order that was found, and ``rest`` has the operations that cannot follow it."""
+    """The result of ``check``. Unless ``ok``, ``stuck`` is the longest valid order found, and ``rest`` has the other operations."""
 
     ok: bool
     stuck: tuple[Operation, ...] = ()
@@ -56,7 +56,7 @@ class _Node:
         self.next: _Node | None = None
 
 
-def _link(operations: Sequence[Operation]) -> _Node:
+def _build_event_list(operations: Sequence[Operation]) -> _Node:
     """Build the list of events in order; at equal positions calls come before returns. Return its head."""
     last = max((max(op.call, op.return_ or 0) for op in operations), default=0) + 1
     events: list[tuple[int, int, int, _Node]] = []
@@ -95,28 +95,31 @@ def _unlift(call: _Node) -> None:
     call.next.previous = call
 
 
-SLICE = 10_000  # configurations that one part explores before the next has its turn
+SLICE = 10_000  # configurations explored in one partition before switching to the next
 
 
 def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, None, Verdict]:
-    """Search one part; yields after each slice of work."""
-    head = _link(operations)
-    pending = sum(1 << index for index, op in enumerate(operations) if op.return_ is None)
-    everything = (1 << len(operations)) - 1
+    """Search for a valid order of one partition's operations. Yield after every ``SLICE`` configurations, and return the verdict.
+
+    Sets of operations are bit masks, with bit i for ``operations[i]``.
+    """
+    head = _build_event_list(operations)
+    unreturned_mask = sum(1 << index for index, op in enumerate(operations) if op.return_ is None)
+    all_mask = (1 << len(operations)) - 1
     state: Any = model.initial
-    done = 0
+    applied_mask = 0
     seen: set[tuple[int, Any]] = {(0, state)}
-    stack: list[tuple[_Node, Any]] = []
+    stack: list[tuple[_Node, Any]] = []  # the calls that have taken effect, each with the state before it
     longest: list[int] = []
     node = head.next
-    while node is not None and done | pending != everything:
+    while node is not None and applied_mask | unreturned_mask != all_mask:
         if node.match is not None:  # a call: try to let it take effect now
             op = operations[node.index]
-            after = model.step(state, op.input, op.output)
-            if after is not REFUSED and (key := (done | 1 << node.index, after)) not in seen:
+            next_state = model.step(state, op.input, op.output)
+            if next_state is not REFUSED and (key := (applied_mask | 1 << node.index, next_state)) not in seen:
                 seen.add(key)
                 stack.append((node, state))
-                done, state = key
+                applied_mask, state = key
                 _lift(node)
                 node = head.next
                 if not len(seen) % SLICE:
@@ -128,11 +131,11 @@ def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, N
         if len(stack) > len(longest):
             longest = [entry.index for entry, _ in stack]
         if not stack:
-            placed = set(longest)
-            rest = tuple(op for index, op in enumerate(operations) if index not in placed)
+            ordered = set(longest)
+            rest = tuple(op for index, op in enumerate(operations) if index not in ordered)
             return Verdict(False, tuple(operations[index] for index in longest), rest, len(seen))
         entry, state = stack.pop()
-        done &= ~(1 << entry.index)
+        applied_mask &= ~(1 << entry.index)
         _unlift(entry)
         node = entry.next
     return Verdict(True, configurations_count=len(seen))
@@ -141,15 +144,15 @@ def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, N
 def check(model: Model, operations: Sequence[Operation], slices_max: int = 0) -> Verdict:
     """Decide whether the history is linearizable under ``model``.
 
-    The partitions are searched in turn, since one that fails fast decides while another may take very long. With ``slices_max``,
-    one that explores more than so many times ``SLICE`` configurations counts as linearizable.
+    The partitions are searched round-robin, because one may fail quickly while another takes very long. If ``slices_max`` is given,
+    a partition that is undecided after ``slices_max * SLICE`` configurations counts as linearizable.
     """
-    parts = model.partition(operations) if model.partition else (operations,)
-    searches = [_explore(model, part) for part in parts]
-    count = turns = 0
+    partitions = model.partition(operations) if model.partition else (operations,)
+    searches = [_explore(model, partition) for partition in partitions]
+    count = round_count = 0
     while searches:
-        turns += 1
-        if slices_max and turns > slices_max:
+        round_count += 1
+        if slices_max and round_count > slices_max:
             break
         unfinished = []
         for search in searches:
@@ -167,7 +170,7 @@ def check(model: Model, operations: Sequence[Operation], slices_max: int = 0) ->
 
 # -- two models
 
-UNKNOWN = "unknown"  # an output that says nothing
+UNKNOWN = "unknown"  # the output of an operation whose result was not observed
 
 
 def _register_step(state: Any, input_: tuple, output: Any) -> Any:
@@ -183,10 +186,10 @@ def _register_step(state: Any, input_: tuple, output: Any) -> Any:
 
 
 def _by_key(operations: Sequence[Operation]) -> list[list[Operation]]:
-    parts: dict[Any, list[Operation]] = {}
+    partitions: dict[Any, list[Operation]] = {}
     for op in operations:
-        parts.setdefault(op.input[1], []).append(op)
-    return list(parts.values())
+        partitions.setdefault(op.input[1], []).append(op)
+    return list(partitions.values())
 
 
 def _key_value_step(state: Any, input_: tuple, output: Any) -> Any:

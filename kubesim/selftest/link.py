@@ -1,4 +1,7 @@
-"""The API client of a built-in component, behind the cluster's API faults, which otherwise hit only users' controllers."""
+"""An API client that subjects a built-in component to the cluster's injected API faults, for kubesim's own tests.
+
+Normally those faults affect only users' controllers. ``Link`` is kubesim's name for a component's API client.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -16,9 +19,10 @@ UNTIL_RELEASED_NS = 365 * DAY
 
 
 class InterceptedLink:
-    """A ``Link`` that asks the interceptor about each request and watch event. ``requests`` has all that were sent.
+    """Wraps the client ``inner``, and applies ``faults`` to each request and watch event. ``requests`` records the requests.
 
-    A stale read applies to an informer's first list, and its watch then stalls until ``release``. Events meet no faults.
+    A stale-read fault applies to an informer's first list, and its watch then stalls until ``release``. Requests for Event objects are
+    neither recorded nor subject to faults.
     """
 
     event_sink: EventSink | None = None
@@ -36,38 +40,41 @@ class InterceptedLink:
 
     def send(self, request: Request, done: Done | None = None) -> None:
         """Send a request, unless a fault refuses or loses it."""
-        if self._inner.is_cut or request.resource == "events":
+        if self._inner.is_cut or request.resource == "events":  # is_cut: the client is disconnected
             self._inner.send(request, done)
             return
         self.requests.append(request)
         hit = self._faults.hit(Attempt(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource))
+        # The connection may break before the apiserver gets the request, or after it has executed the request.
         if hit.error is None and not hit.breaks_before:
             self._inner.send(request, None if hit.breaks_after else done)
         if done is not None and (hit.error is not None or hit.breaks_before or hit.breaks_after):
             done(hit.error or self.on_timeout(request))
 
     def on_timeout(self, request: Request) -> Any:
-        """The outcome of a request that gets no response."""
+        """Return the outcome to report for a request that gets no response."""
         return ApiError(504, "Timeout", "request did not complete within the allotted time")
 
     def subscribe(self, resource: str, subscriber: Subscriber, **selection: str) -> None:
         """List and watch."""
         watch = _Watch(self._inner, self._faults, resource, subscriber)
         self._watches.append(watch)
-        if revision := self._faults.hit(Attempt("list", resource, "", "", self.user)).read_at:
+        revision = self._faults.hit(Attempt("list", resource, "", "", self.user)).read_at
+        if revision:  # a stale read: list at this old revision
             options = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
             self._inner.send(Request("list", resource, options=options), lambda listed: watch.on_list(listed["items"], revision))
             watch.hold(UNTIL_RELEASED_NS)
         self._inner.subscribe(resource, watch, **selection)
 
     def release(self) -> None:
-        """Deliver what the watches hold back."""
-        for watch in () if self._inner.is_cut else self._watches:
-            watch.release()
+        """End the stalls of all watches, and deliver their delayed events."""
+        if not self._inner.is_cut:
+            for watch in self._watches:
+                watch.release()
 
 
 class _Watch(Cache):
-    """Feeds the component's own informer, in whole batches while there is no fault."""
+    """Passes watch events to the component's informer: in whole batches while there is no fault, otherwise through ``Cache``'s delays."""
 
     def __init__(self, link: DirectLink, faults: Faults, resource: str, subscriber: Any) -> None:
         super().__init__(link.kernel, resource, faults.on_watch(Attempt("watch", resource, "", "", link.user)), lambda time_ns: None)
@@ -75,7 +82,7 @@ class _Watch(Cache):
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:
         """Receive changes."""
-        if self._timer is None and not self._interceptor.faults:
+        if self._timer is None and not self._interceptor.faults:  # not stalled, and no fault is installed
             self.informer.on_events(events)
         else:
             super().on_events(events)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from kubesim.testing.machine import ClusterMachine as ClusterMachine
     from kubesim.testing.quorum_machine import QuorumMachine as QuorumMachine
 
-_HOMES = {
+_MODULE_BY_NAME = {
     "Client": "kubesim.cluster.custom.client",
     "ClusterMachine": "kubesim.testing.machine",
     "Coverage": "kubesim.testing.exploration.report",
@@ -33,6 +33,6 @@ __all__ = ["Client", "Coverage", "ExecCall", "ExecResult", "OperatorError", "Vio
 
 def __getattr__(name: str) -> Any:
     """Import a public name at its first use."""
-    if name not in _HOMES:
+    if name not in _MODULE_BY_NAME:
         raise AttributeError(f"module 'kubesim.testing' has no attribute {name!r}")
-    return getattr(import_module(_HOMES[name]), name)
+    return getattr(import_module(_MODULE_BY_NAME[name]), name)

@@ -19,15 +19,15 @@ def broken(objects: Lister) -> list[str]:
 
 def replica_sets(objects: Lister) -> list[str]:
     """Check that a ReplicaSet's active Pods, status and spec agree, and all its Pods are available."""
-    pods: dict[str, int] = {}
+    active_counts: dict[str, int] = {}
     for pod in objects("pods"):
         if not is_over(pod) and "deletionTimestamp" not in pod["metadata"]:
             for reference in pod["metadata"].get("ownerReferences") or ():
-                pods[reference["uid"]] = pods.get(reference["uid"], 0) + 1
+                active_counts[reference["uid"]] = active_counts.get(reference["uid"], 0) + 1
     result = []
     for each in objects("replicasets.apps"):
         wanted, status = each["spec"]["replicas"], each.get("status") or {}
-        counts = (pods.get(each["metadata"]["uid"], 0), status.get("replicas", 0), status.get("availableReplicas", 0))
+        counts = (active_counts.get(each["metadata"]["uid"], 0), status.get("replicas", 0), status.get("availableReplicas", 0))
         if counts != (wanted, wanted, wanted):
             result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods and has {counts} (active, in its status, available)"))
     return result
@@ -45,13 +45,13 @@ def deployments(objects: Lister) -> list[str]:
         sizes = sorted((candidate["spec"]["replicas"] for candidate in owned), reverse=True)
         if sum(sizes) != wanted or sizes[:1] != [wanted]:
             result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its ReplicaSets want {sizes}"))
-        image = _images(each["spec"]["template"])
+        images = _images(each["spec"]["template"])
         for candidate in owned:
-            if candidate["spec"]["replicas"] and _images(candidate["spec"]["template"]) != image:
+            if candidate["spec"]["replicas"] and _images(candidate["spec"]["template"]) != images:
                 result.append(REPLICAS(f"{_name(candidate)} has Pods but not the images of {_name(each)}"))
-        found = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "readyReplicas", "availableReplicas")]
-        if found != [wanted] * 4 or status.get("observedGeneration") != each["metadata"]["generation"]:
-            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its status says {found} (all, updated, ready, available)"))
+        status_counts = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "readyReplicas", "availableReplicas")]
+        if status_counts != [wanted] * 4 or status.get("observedGeneration") != each["metadata"]["generation"]:
+            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its status says {status_counts} (all, updated, ready, available)"))
     return result
 
 
@@ -70,9 +70,10 @@ def dangling(objects: Lister) -> list[str]:
 def endpoints(objects: Lister) -> list[str]:
     """Check that the ready addresses of a Service are those of the ready Pods that it selects, each once."""
     addresses: dict[tuple[str, str], list[str]] = {}
-    for piece in objects("endpointslices.discovery.k8s.io"):
-        key = (piece["metadata"]["namespace"], (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name", ""))
-        for endpoint in piece.get("endpoints") or ():
+    for endpoint_slice in objects("endpointslices.discovery.k8s.io"):
+        metadata = endpoint_slice["metadata"]
+        key = (metadata["namespace"], (metadata.get("labels") or {}).get("kubernetes.io/service-name", ""))
+        for endpoint in endpoint_slice.get("endpoints") or ():
             if (endpoint.get("conditions") or {}).get("ready", True):
                 addresses.setdefault(key, []).extend(endpoint["addresses"])
     pods = [pod for pod in objects("pods") if _is_ready(pod)]
@@ -83,9 +84,9 @@ def endpoints(objects: Lister) -> list[str]:
             continue
         namespace, name = service["metadata"]["namespace"], service["metadata"]["name"]
         expected = sorted(pod["status"]["podIP"] for pod in pods if pod["metadata"]["namespace"] == namespace and _selects(selector, pod))
-        found = sorted(addresses.get((namespace, name), []))
-        if found != expected:
-            result.append(ENDPOINTS(f"{_name(service)} has the endpoints {found}; its ready Pods are {expected}"))
+        actual = sorted(addresses.get((namespace, name), []))
+        if actual != expected:
+            result.append(ENDPOINTS(f"{_name(service)} has the endpoints {actual}; its ready Pods are {expected}"))
     return result
 
 
@@ -95,8 +96,8 @@ def overcommits(objects: Lister) -> list[str]:
     for pod in objects("pods"):
         if pod["spec"].get("nodeName") and not is_over(pod):
             by_node.setdefault(pod["spec"]["nodeName"], []).append(pod)
-    found = ((node, overcommitted(node, by_node.get(node["metadata"]["name"], []))) for node in objects("nodes"))
-    return [CAPACITY(f"{_name(node)} is overcommitted: {what}") for node, what in found if what]
+    results = ((node, overcommitted(node, by_node.get(node["metadata"]["name"], []))) for node in objects("nodes"))
+    return [CAPACITY(f"{_name(node)} is overcommitted: {excess}") for node, excess in results if excess]
 
 
 def _is_ready(pod: Object) -> bool:

@@ -1,4 +1,8 @@
-"""The base of kubesim's hypothesis state machines: examples of a drawn length, which end with healing and checks."""
+"""The base class of ``ClusterMachine`` and ``QuorumMachine``, kubesim's hypothesis state machines.
+
+It draws the number of steps at the start of each example, which makes shrinking fast. After the last step it ends all faults and checks
+that the system recovers.
+"""
 
 import sys
 from typing import Any
@@ -17,8 +21,8 @@ class HealingMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self._steps_left: int | None = None
-        self._is_begun = False
-        self._outer_error = sys.exception()
+        self._has_drawn_length = False
+        self._outer_error = sys.exception()  # an exception already being handled, which is not a failure of this example
 
     def heal(self) -> None:
         """End all faults, and let the system recover."""
@@ -31,13 +35,14 @@ class HealingMachine(RuleBasedStateMachine):
     def check_invariants(self, *arguments: Any, **options: Any) -> None:
         """Run the invariants; hypothesis calls this before the first step and after each. It also ends the example at its drawn length.
 
-        hypothesis makes every example as long as it may, and tries each choice of a failing one before it drops steps, which takes
-        minutes on a simulation. The length is the first choice here, so a failure is cut to its first steps in a few runs.
+        By default, hypothesis makes examples as long as allowed, and shrinks each value of a failing example before it drops steps.
+        That takes minutes on a simulation. Here the length is the first value drawn, so it is shrunk first, within a few runs.
         """
         super().check_invariants(*arguments, **options)
         data = current_build_context().data
-        if not self._is_begun:
-            self._is_begun, self._steps_left = True, data.draw(st.sampled_from(LENGTHS))
+        if not self._has_drawn_length:
+            self._steps_left = data.draw(st.sampled_from(LENGTHS))
+            self._has_drawn_length = True
         elif self._steps_left is not None:
             self._steps_left -= 1
             if not self._steps_left:

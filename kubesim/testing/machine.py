@@ -1,4 +1,4 @@
-"""A hypothesis state machine over a cluster: faults and time in any order, then healing, then checks."""
+"""``ClusterMachine``: a hypothesis state machine that injects faults into a cluster in random order, and then checks that it recovers."""
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property
@@ -19,9 +19,9 @@ from kubesim.testing.watchdog import Watchdog
 from kubesim.types import Object
 
 ADDED_NODES_MAX = 3
-FIRST_FAULTS_MAX = 3
+INITIAL_FAULTS_MAX = 3
 _REQUEST_FAULTS = st.runner().flatmap(lambda machine: request_faults(machine.fault_kinds))
-_FIRST_FAULTS = st.runner().flatmap(lambda machine: st.lists(request_faults(machine.fault_kinds), max_size=machine._first_faults_max))
+_INITIAL_FAULTS = st.runner().flatmap(lambda machine: st.lists(request_faults(machine.fault_kinds), max_size=machine._initial_faults_max))
 
 
 class ClusterMachine(HealingMachine):
@@ -32,7 +32,7 @@ class ClusterMachine(HealingMachine):
 
     Attributes:
         nodes: As for ``Cluster``.
-        control_planes: 3 runs etcd with Raft on three hosts, and adds the faults of hosts.
+        control_planes: The number of control plane nodes. With 3, etcd runs Raft on three hosts, and host faults are drawn too.
         cluster_options: Further arguments of ``Cluster``, such as ``scheduler_plugins``.
         fault_kinds: The kinds of faults to draw; None for all that ``strategies.faults`` has.
         changes_nodes: Whether nodes are added and removed.
@@ -48,16 +48,16 @@ class ClusterMachine(HealingMachine):
         super().__init__()
         for kind in {*(self.fault_kinds or ())} - {*all_kinds()}:
             raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(all_kinds())}")
-        self._drawn: dict[str, Any] = {}
-        self._added: list[str] = []
+        self._drawn_options: dict[str, Any] = {}
+        self._added_nodes: list[str] = []
         self._added_count = 0
-        self._first_faults_max = 0 if request_faults(self.fault_kinds).is_empty else FIRST_FAULTS_MAX
+        self._initial_faults_max = 0 if request_faults(self.fault_kinds).is_empty else INITIAL_FAULTS_MAX
 
     @cached_property
     def cluster(self) -> Cluster:
         """The cluster of this example."""
-        options = {"nodes": self.nodes, "control_planes": self.control_planes, **self._drawn, **self.cluster_options}
-        cluster = vars(self)["cluster"] = Cluster(**options)
+        options = {"nodes": self.nodes, "control_planes": self.control_planes, **self._drawn_options, **self.cluster_options}
+        cluster = vars(self)["cluster"] = Cluster(**options)  # cached early, because ``setup`` uses this property
         if isinstance(cluster.apiserver, ApiServer):  # several apiservers report their writes out of order
             cluster.apiserver.audit.append(Watchdog(cluster.apiserver))
         self.setup()
@@ -75,15 +75,16 @@ class ClusterMachine(HealingMachine):
         objects = self.cluster.objects
         problems = [*invariants.dangling(objects), *invariants.endpoints(objects), *invariants.overcommits(objects)]
         conditions = (each for pod in objects("pods") for each in pod["status"].get("conditions", ()))
+        # Workloads can reach their replica counts only if all their Pods fit on the nodes.
         if not any(each.get("reason") == "Unschedulable" for each in conditions):
             problems += [*invariants.replica_sets(objects), *invariants.deployments(objects)]
         if problems:
             raise AssertionError("\n".join(problems))
 
-    @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans(), faults=_FIRST_FAULTS)
+    @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans(), faults=_INITIAL_FAULTS)
     def choose_seed(self, seed: int, shuffle_ties: bool, faults: Sequence[RequestFault] = ()) -> None:
         """Build the cluster with this seed, unless it exists already, and arm ``faults`` for the first requests."""
-        self._drawn = {"seed": seed, "shuffle_ties": shuffle_ties}
+        self._drawn_options = {"seed": seed, "shuffle_ties": shuffle_ties}
         for fault in faults:
             self.fail_request(fault)
         self.cluster.run_for(0)
@@ -100,7 +101,7 @@ class ClusterMachine(HealingMachine):
         self.cluster.inject(**fault)
         self.cluster.run_for(0)
 
-    @precondition(lambda self: self._first_faults_max > 0 and bool(self.cluster.supervisor.controllers))
+    @precondition(lambda self: self._initial_faults_max > 0 and bool(self.cluster.supervisor.controllers))
     @rule(fault=_REQUEST_FAULTS)
     def fail_request(self, fault: RequestFault) -> None:
         """Arm a fault for one of the controllers' next requests or watch events."""
@@ -116,16 +117,16 @@ class ClusterMachine(HealingMachine):
     @rule(node=strategies.nodes(st.just("added")))
     def add_node(self, node: Object) -> None:
         """Add a node, unless three were added and are still there."""
-        if len(self._added) < ADDED_NODES_MAX:
+        if len(self._added_nodes) < ADDED_NODES_MAX:
             self._added_count += 1
-            self._added += self.cluster.add_nodes([meta.with_metadata(node, name=f"added-{self._added_count}")])
+            self._added_nodes += self.cluster.add_nodes([meta.with_metadata(node, name=f"added-{self._added_count}")])
 
     @rule()
     def remove_node(self) -> None:
         """Remove the oldest added node, if there is one. All faults are ended first, since they may refer to it."""
-        if self._added:
+        if self._added_nodes:
             self.cluster.faults.end_all()
-            self.cluster.run_for("15s").remove_node(self._added.pop(0))  # a registration still in flight would bring it back
+            self.cluster.run_for("15s").remove_node(self._added_nodes.pop(0))  # a registration still in flight would bring it back
 
     def heal(self) -> None:
         """End all faults, suspend CronJobs, and run until the cluster has converged."""

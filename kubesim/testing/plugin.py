@@ -23,13 +23,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(scope="session")
 def _kubesim_certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Certificates for all clusters of the session: they take longer to make than a cluster."""
+    """A directory of certificates that all clusters of the session share, since creating them takes longer than a cluster."""
     return tmp_path_factory.mktemp("kubesim-pki")
 
 
 @pytest.fixture
 def kubesim_factory(tmp_path_factory: pytest.TempPathFactory, _kubesim_certificates: Path) -> Iterator[Callable[..., "Embedded"]]:
-    """A function that starts a served cluster from the arguments of ``Embedded``. The clusters are closed when the test ends."""
+    """A function that starts a cluster with an HTTP API from the arguments of ``Embedded``. The clusters close when the test ends."""
     from kubesim.server.embedded import Embedded
 
     running: list[Embedded] = []
@@ -86,16 +86,17 @@ def _renew_for_each_example(request: pytest.FixtureRequest, start: Callable[[], 
     from hypothesis import HealthCheck, settings
 
     test = getattr(request.function, "__func__", request.function)
-    chosen, inner = test._hypothesis_internal_use_settings, test.hypothesis.inner_test
-    is_prepared = any("kubesim" in each[-1].argnames for each in request.node._fixtureinfo.name2fixturedefs.values())
-    if is_prepared or HealthCheck.function_scoped_fixture in chosen.suppress_health_check:
+    test_settings = test._hypothesis_internal_use_settings
+    inner = test.hypothesis.inner_test
+    is_used_by_fixture = any("kubesim" in each[-1].argnames for each in request.node._fixtureinfo.name2fixturedefs.values())
+    if is_used_by_fixture or HealthCheck.function_scoped_fixture in test_settings.suppress_health_check:
         return
 
     @wraps(inner)
-    def example(*arguments: Any, **named: Any) -> Any:
+    def example(*arguments: Any, **keywords: Any) -> Any:
         with start() as served:
-            return inner(*arguments, **{**named, "kubesim": served})
+            return inner(*arguments, **{**keywords, "kubesim": served})
 
-    suppressed = [*chosen.suppress_health_check, HealthCheck.function_scoped_fixture]
-    patch.setattr(test, "_hypothesis_internal_use_settings", settings(chosen, suppress_health_check=suppressed, deadline=None))
+    suppressed = [*test_settings.suppress_health_check, HealthCheck.function_scoped_fixture]
+    patch.setattr(test, "_hypothesis_internal_use_settings", settings(test_settings, suppress_health_check=suppressed, deadline=None))
     patch.setattr(test.hypothesis, "inner_test", example)

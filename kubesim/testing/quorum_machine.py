@@ -1,4 +1,8 @@
-"""A hypothesis state machine over a quorum: faults and time in any order, then healing, then checks."""
+"""``QuorumMachine``: a hypothesis state machine that tests etcd clients under faults.
+
+The clients are functions started with ``Quorum.spawn`` on a simulated etcd cluster. Faults are injected in random order, and then the
+cluster must recover and pass its checks.
+"""
 
 from collections.abc import Callable, Collection, Mapping
 from functools import cached_property
@@ -16,11 +20,11 @@ from kubesim.testing.lengths import HealingMachine
 from kubesim.types import Object
 
 PAUSES = ("1s", "100ms", "2ms", "4s")
-START = "100ms"  # before the first step, so that the first fault finds the functions at work
+WARM_UP = "100ms"  # before the first step, so that the first fault finds the functions at work
 SEED_MAX = 255  # a seed changes only small delays, and shrinking a large one takes many runs
-RECOVERY = "1m"  # after the faults, for a leader and for every member to catch up
-MACHINE = "quorum-machine"  # the host of its own client
-VOTERS_MIN = 3  # for a removal: of two, the one that stays may never learn of it, and then waits for a majority for ever
+RECOVERY_TIMEOUT = "1m"  # after the faults, for a leader and for every member to catch up
+CLIENT_HOST = "quorum-machine"  # the simulated host from which the state machine sends its own requests
+VOTERS_MIN = 3  # needed for a removal; with two, the remaining voter may never learn of it, and would wait for a majority forever
 
 
 class QuorumMachine(HealingMachine):
@@ -57,7 +61,7 @@ class QuorumMachine(HealingMachine):
     def quorum(self) -> Quorum:
         """The quorum of this example."""
         options = {"members": self.members, "seed": self._seed, **self.quorum_options}
-        quorum = vars(self)["quorum"] = Quorum(**options)
+        quorum = vars(self)["quorum"] = Quorum(**options)  # cached early, because ``setup`` uses this property
         self.setup()
         return quorum
 
@@ -71,7 +75,7 @@ class QuorumMachine(HealingMachine):
     def choose_seed(self, seed: int) -> None:
         """Build the quorum with this seed, unless it is in use already, and let the functions start."""
         self._seed = seed
-        self.quorum.run_for(START)
+        self.quorum.run_for(WARM_UP)
 
     @rule(duration=st.sampled_from(PAUSES))
     def pass_time(self, duration: str) -> None:
@@ -98,8 +102,8 @@ class QuorumMachine(HealingMachine):
     @rule()
     def compact(self) -> None:
         """Try to compact up to the current revision."""
-        client = self.quorum.client(MACHINE, timeout="1s")
-        self._attempt(lambda: client.compact(client.revision))
+        client = self.quorum.client(CLIENT_HOST, timeout="1s")
+        self._try_request(lambda: client.compact(client.revision))
 
     @precondition(lambda self: self.changes_members)
     @rule(index=st.integers(0, 8))
@@ -109,13 +113,13 @@ class QuorumMachine(HealingMachine):
         members = quorum.members
         learners = [name for name in members if quorum.status(name).is_learner]
         if learners:
-            self._attempt(lambda: quorum.promote(learners[0]))
+            self._try_request(lambda: quorum.promote(learners[0]))
         elif len(members) <= max(self.members, VOTERS_MIN - 1):
-            self._attempt(lambda: quorum.add_member(learner=True))
+            self._try_request(lambda: quorum.add_member(learner=True))
         else:
-            self._attempt(lambda: quorum.remove_member(members[index % len(members)]))
+            self._try_request(lambda: quorum.remove_member(members[index % len(members)]))
 
-    def _attempt(self, call: Callable[[], object]) -> None:
+    def _try_request(self, call: Callable[[], object]) -> None:
         """Make a request, which may fail under faults. An exception from a spawned function still propagates."""
         try:
             call()
@@ -124,7 +128,10 @@ class QuorumMachine(HealingMachine):
                 raise
 
     def heal(self) -> None:
-        """Let the drawn faults run out and end all others; require that all members catch up with a leader; run for ``settle_time``."""
+        """Wait for the drawn faults to expire and end all others. Then wait for a leader and for all members to catch up.
+
+        Finally, run for ``settle_time``.
+        """
         quorum = self.quorum
         quorum.run_for(Nanoseconds(max(self._faults_end_ns - self._now_ns(), 0)))
         quorum.heal()
@@ -134,7 +141,7 @@ class QuorumMachine(HealingMachine):
             statuses = [quorum.status(name) for name in quorum.members]
             return quorum.leader is not None and all(each.revision >= revision for each in statuses)
 
-        quorum.run_until(has_recovered, RECOVERY)
+        quorum.run_until(has_recovered, RECOVERY_TIMEOUT)
         for host in quorum._environment.client_hosts.values():
             host.reopen_watches()  # detecting a dead watch would take up to 30 s
         quorum.run_for(self.settle_time)

@@ -1,4 +1,4 @@
-"""The rules that kubesim checks on a cluster. docs/reference/rules.md says what each demands."""
+"""The codes and names of the invariants that kubesim checks on a cluster. docs/reference/rules.md explains each of them."""
 
 from typing import NamedTuple
 

@@ -1,16 +1,16 @@
-"""Whole-cluster behaviour as text: commands and the output that is expected of them.
+"""Runs test scripts: text files with commands for a simulated cluster, each followed by its expected output.
 
 A script is a sequence of blocks: a command line, input lines if the command takes any, ``----``, the expected output, an empty line.
 ``#`` starts a comment outside of a block. ``run_script(path)`` raises AssertionError with a diff; ``rewrite=True`` writes
-what came out into the file instead, to be read and committed.
+the actual output into the file instead, for you to review and commit.
 
 ====================================  ==============================================================================
 command                               output
 ====================================  ==============================================================================
-cluster [nodes=N] [seed=N] ...        the number of nodes; the first command of a script
-apply                                 the input is a manifest; what was applied
+cluster [nodes=N] [seed=N] ...        the number of nodes (this must be the first command)
+apply                                 the objects that were applied (the input lines are a manifest)
 scale KIND NAME N                     nothing
-set-image KIND NAME IMAGE             nothing; of the first container of the template
+set-image KIND NAME IMAGE             nothing (it changes the first container of the template)
 delete KIND NAME                      nothing
 fail-node NAME, restore-node NAME     nothing
 run DURATION                          the time since the start
@@ -20,7 +20,7 @@ get KIND NAME PATH...                 the values at the field paths, one per lin
 list KIND [PATH...]                   one line per object: its name and the values at the paths
 count KIND PATH                       how many objects have which value at the path
 events KIND NAME                      reason and message of the Events about an object, in the order they were recorded
-waits                                 what waits for what
+waits                                 the objects that are waiting, each with what it waits for
 ====================================  ==============================================================================
 
 A NAME may be ``NAMESPACE/NAME``. An error is output too: ``error: ...``.
@@ -90,10 +90,10 @@ def run_script(path: str | Path, *, rewrite: bool = False) -> int:
     """Run a script and return the number of its commands. Raises AssertionError with a diff where the output differs."""
     text = read_text(path)
     blocks, after = parse_script(text)
-    player = _Player()
+    runner = _ScriptRunner()
     lines: list[str] = []
     for block in blocks:
-        lines += [*block.before, block.command, *block.input, SEPARATOR, *player.play(block)]
+        lines += [*block.before, block.command, *block.input, SEPARATOR, *runner.play(block)]
     lines += after
     result = "\n".join(lines) + "\n"
     if rewrite:
@@ -104,7 +104,7 @@ def run_script(path: str | Path, *, rewrite: bool = False) -> int:
     return len(blocks)
 
 
-class _Player:
+class _ScriptRunner:
     """Runs commands on one cluster."""
 
     def __init__(self) -> None:
@@ -127,7 +127,7 @@ class _Player:
             return [f"error: {line}" for line in str(error).splitlines()]
 
 
-def _place(word: str) -> tuple[str, str]:
+def _name_and_namespace(word: str) -> tuple[str, str]:
     namespace, _, name = word.rpartition("/")
     return name, namespace or "default"
 
@@ -137,8 +137,9 @@ def _apply(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
 
 
 def _scale(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    kind, name, replicas = words
-    cluster.scale(kind, _place(name)[0], int(replicas), _place(name)[1])
+    kind, reference, replicas = words
+    name, namespace = _name_and_namespace(reference)
+    cluster.scale(kind, name, int(replicas), namespace)
     return []
 
 
@@ -149,14 +150,14 @@ def set_image(cluster: Cluster, kind: str, name: str, image: str, namespace: str
 
 
 def _set_image(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    kind, place, image = words
-    name, namespace = _place(place)
+    kind, reference, image = words
+    name, namespace = _name_and_namespace(reference)
     set_image(cluster, kind, name, image, namespace)
     return []
 
 
 def _delete(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    cluster.delete(words[0], *_place(words[1]))
+    cluster.delete(words[0], *_name_and_namespace(words[1]))
     return []
 
 
@@ -187,31 +188,32 @@ def _converge(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
 
 
 def _get(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    obj = cluster.get(words[0], *_place(words[1]))
-    return [f"{path}: {_value(obj, path)}" for path in words[2:]]
+    obj = cluster.get(words[0], *_name_and_namespace(words[1]))
+    return [f"{path}: {_format_value(obj, path)}" for path in words[2:]]
 
 
 def _list(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    return [" ".join([obj["metadata"]["name"], *(_value(obj, path) for path in words[1:])]) for obj in cluster.list(words[0])]
+    kind, paths = words[0], words[1:]
+    return [" ".join([obj["metadata"]["name"], *(_format_value(obj, path) for path in paths)]) for obj in cluster.list(kind)]
 
 
 def _count(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    counts = Counter(_value(obj, words[1]) for obj in cluster.list(words[0]))
+    counts = Counter(_format_value(obj, words[1]) for obj in cluster.list(words[0]))
     return [f"{count} {value}" for value, count in sorted(counts.items())]
 
 
 def _events(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
-    uid = cluster.get(words[0], *_place(words[1]))["metadata"]["uid"]
-    found = [event for event in cluster.list("Event") if event["involvedObject"].get("uid") == uid]
-    found.sort(key=lambda event: int(event["metadata"]["resourceVersion"]))
-    return [f"{event['reason']}: {event['message']}" for event in found]
+    uid = cluster.get(words[0], *_name_and_namespace(words[1]))["metadata"]["uid"]
+    events = [event for event in cluster.list("Event") if event["involvedObject"].get("uid") == uid]
+    events.sort(key=lambda event: int(event["metadata"]["resourceVersion"]))
+    return [f"{event['reason']}: {event['message']}" for event in events]
 
 
 def _waits(cluster: Cluster, words: Sequence[str], text: str) -> list[str]:
     return [str(wait) for wait in cluster.waits()]
 
 
-def _value(obj: Object, path: str) -> str:
+def _format_value(obj: Object, path: str) -> str:
     value = value_at(obj, path)
     if isinstance(value, str):
         return value
@@ -220,6 +222,7 @@ def _value(obj: Object, path: str) -> str:
     return shown(value)
 
 
+# Each function takes the cluster, the command's arguments and its input text, and returns the lines of output.
 _COMMANDS: dict[str, Callable[[Cluster, Sequence[str], str], list[str]]] = {
     "cluster": lambda cluster, words, text: [],
     "apply": _apply,

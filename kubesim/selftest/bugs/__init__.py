@@ -1,6 +1,7 @@
-"""Known bugs of Kubernetes, which ``kubesim scenarios`` lists and runs.
+"""Reproductions of known Kubernetes bugs, which ``kubesim scenarios`` lists and runs.
 
-A scenario is a function of ``faulty`` that returns what it saw go wrong. It must break its rule with the bug and keep it without.
+Each scenario is a function that takes a flag ``faulty`` and returns a description of each violation that it observed. It must report a
+violation with ``faulty=True``, which enables the bug, and none with ``faulty=False``.
 """
 
 from collections.abc import Callable
@@ -17,11 +18,11 @@ class Scenario(NamedTuple):
     id: str
     title: str
     rule: Rule
-    how: str  # what makes it faulty: "pre-1.36", "bug" (in a controller or client) or "design" (upstream behaves so)
+    how: str  # the cause: "pre-1.36" (older Kubernetes), "bug" (planted in a controller or client) or "design" (upstream behaves so)
     check: Check
 
     def run(self, faulty: bool) -> list[str]:
-        """The violations, with the bug or without."""
+        """Run the scenario with or without the bug, and return the violations, each labelled with the rule."""
         return [self.rule(text) for text in self.check(faulty)]
 
 
@@ -41,7 +42,7 @@ def scenario(id_: str, title: str, rule: Rule, how: str) -> Callable[[Check], Ch
 
 
 def find_scenarios() -> dict[str, Scenario]:
-    """All scenarios by id, in the order of the files."""
+    """Return all scenarios by id, in the order of their definitions."""
     from kubesim.selftest.bugs import controllers, stale_caches  # noqa: F401 (they register themselves)
 
     return SCENARIOS

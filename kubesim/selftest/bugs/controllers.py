@@ -1,4 +1,8 @@
-"""Bugs of single controllers and their clients: each puts the bug back into the controller, or the fault into its link."""
+"""Scenarios for ``kubesim scenarios`` that reproduce bugs of single controllers and their API clients.
+
+Most define a subclass with the bug, and use it in place of the real class if ``faulty`` is true. Each runs on a ``Lab``, a small test
+cluster, and returns the violations that it observed. ``fake/...`` annotations set the timing of a simulated Pod, in seconds.
+"""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -22,18 +26,18 @@ from kubesim.testing.rules import DAEMONS, DISRUPTIONS, IDLE, JOBS, ORDER, OWNER
 from kubesim.types import Object
 
 
-class _Credulous(InterceptedLink):
-    """A client that takes a timeout for success."""
+class _TimeoutAsSuccessClient(InterceptedLink):
+    """An API client that reports a timed-out request as successful."""
 
     def on_timeout(self, request: Request) -> Object:
-        """The object, at a version that no cache will ever show."""
+        """Return the requested object with a resourceVersion that no cache will ever reach."""
         return {**request.obj, "metadata": {**request.obj["metadata"], "resourceVersion": str(2**62)}}
 
 
 @scenario("k8s-67662", "a create that timed out counts as done, and the Pod is never tried again", REPLICAS, "bug")
 def swallowed_timeout(faulty: bool) -> list[str]:
-    """One create of a Pod gets lost; the faulty client says that it succeeded."""
-    lab = Lab(client=_Credulous if faulty else InterceptedLink)
+    """Lose one request to create a Pod. The faulty client reports that it succeeded."""
+    lab = Lab(client=_TimeoutAsSuccessClient if faulty else InterceptedLink)
     lab.inject("lost-request", verb="create", resource="pods", times=1)
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(60)
@@ -43,61 +47,61 @@ def swallowed_timeout(faulty: bool) -> list[str]:
 
 @scenario("k8s-131116", "a kubelet rejects every Pod, so the ReplicaSet creates Pods without bound", REPLICAS, "design")
 def rejected_for_ever(faulty: bool) -> list[str]:
-    """The template names its node and asks for more than the node has, so no scheduler stands in between."""
+    """Create Pods that request more CPU than their node has. They set ``nodeName``, so they bypass the scheduler."""
     lab = Lab()
-    asked = {"requests": {"cpu": "64"}} if faulty else {"requests": {"cpu": "10m"}}
-    spec = {"containers": [{"name": "main", "image": "registry.example/app:1", "resources": asked}], "nodeName": "node-1"}
+    resources = {"requests": {"cpu": "64"}} if faulty else {"requests": {"cpu": "10m"}}
+    spec = {"containers": [{"name": "main", "image": "registry.example/app:1", "resources": resources}], "nodeName": "node-1"}
     lab.create(workload("ReplicaSet", "web", replicas=1, template={"metadata": {"labels": {"app": "web"}}, "spec": spec}))
     lab.run(3)
-    made = lab.made("pods")
-    return [f"ReplicaSet web wants 1 Pod and made {made} in 3 s"] if made > 5 else []
+    created_count = lab.made("pods")
+    return [f"ReplicaSet web wants 1 Pod and made {created_count} in 3 s"] if created_count > 5 else []
 
 
-class _Unpinned(Template):
-    """A template that forgets the node."""
+class _TemplateWithoutAffinity(Template):
+    """A DaemonSet Pod template that omits the node affinity which ties a Pod to its node."""
 
     def pod_for(self, node_name: str) -> Object:
-        """The Pod without its affinity."""
+        """Return the Pod without its affinity."""
         pod = super().pod_for(node_name)
         return {**pod, "spec": {key: value for key, value in pod["spec"].items() if key != "affinity"}}
 
 
-class _UnpinnedDaemons(DaemonSetController):
+class _UnpinnedDaemonSetController(DaemonSetController):
     """Creates Pods that are not tied to their node, so it never finds them there."""
 
     def template(self, daemon_set: Object, hash_: str) -> Template:
-        """The template that forgets the node."""
-        known = super().template(daemon_set, hash_)
-        if not isinstance(known, _Unpinned):
-            known = _Unpinned(daemon_set, hash_)
-            self._templates[daemon_set["metadata"]["uid"]] = (daemon_set["spec"]["template"], known)
-        return known
+        """Return the template without node affinity, and cache it."""
+        pod_template = super().template(daemon_set, hash_)
+        if not isinstance(pod_template, _TemplateWithoutAffinity):
+            pod_template = _TemplateWithoutAffinity(daemon_set, hash_)
+            self._templates[daemon_set["metadata"]["uid"]] = (daemon_set["spec"]["template"], pod_template)
+        return pod_template
 
 
 @scenario("k8s-14528", "daemon Pods without a node: the controller makes more and more of them", DAEMONS, "bug")
 def nameless_daemons(faulty: bool) -> list[str]:
-    """Nothing schedules the Pods, so they stay without a node."""
-    lab = Lab(faulty=[_UnpinnedDaemons()] if faulty else [])
+    """Create a DaemonSet whose Pods have a scheduling gate, so that they are never bound to a node."""
+    lab = Lab(faulty=[_UnpinnedDaemonSetController()] if faulty else [])
     spec = template("agent")["spec"]
     gated = {"metadata": {"labels": {"app": "agent"}}, "spec": {**spec, "schedulingGates": [{"name": "example.com/wait"}]}}
     lab.create(workload("DaemonSet", "agent", template=gated))
     lab.run(2)
-    made = lab.made("pods")
-    return [f"DaemonSet agent has 3 nodes and made {made} Pods"] if made > 3 else []
+    created_count = lab.made("pods")
+    return [f"DaemonSet agent has 3 nodes and made {created_count} Pods"] if created_count > 3 else []
 
 
-class _ForgetfulJobs(JobController):
+class _OrphanIgnoringJobController(JobController):
     """Ignores the Pods of a deleted Job."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Leave orphans alone."""
+        """Skip the keys of orphaned Pods, so that their finalizers are never removed."""
         return DONE if key.startswith(ORPHAN) else super().reconcile(key, view, now_ns)
 
 
 @scenario("k8s-109429", "the finalizer of a deleted Job's Pods stays, and so do the Pods", OWNERS, "bug")
 def leaked_finalizers(faulty: bool) -> list[str]:
     """A running Job is deleted with its Pods."""
-    lab = Lab(faulty=[_ForgetfulJobs()] if faulty else [])
+    lab = Lab(faulty=[_OrphanIgnoringJobController()] if faulty else [])
     lab.create(job("work", {"fake/run-for": "600"}, parallelism=2, completions=2))
     lab.run(5)
     lab.delete("jobs.batch", "work", propagationPolicy="Background")
@@ -106,23 +110,26 @@ def leaked_finalizers(faulty: bool) -> list[str]:
     return [f"{len(left)} Pods are left of Job work, which is gone"] if left else []
 
 
-class _CarelessCollector(GarbageCollector):
+class _CacheTrustingCollector(GarbageCollector):
     """Deletes a dependent without asking the apiserver whether its owner exists."""
 
     def _ask(self, reference: Object, request: Request) -> Burst:
-        found = super()._ask(reference, request)
-        missing = found.on_failure
-        assert missing is not None
+        lookup = super()._ask(reference, request)
+        on_missing = lookup.on_failure
+        assert on_missing is not None
         # Pretend that the owner was not found, as a cache that looks in the wrong namespace would.
         return Burst(
-            [request], on_success=lambda _: missing(ApiError(404, "NotFound", "not found")), on_failure=missing, expected=found.expected
+            [request],
+            on_success=lambda _: on_missing(ApiError(404, "NotFound", "not found")),
+            on_failure=on_missing,
+            expected=lookup.expected,
         )
 
 
 @scenario("k8s-88097", "a garbage collector that trusts its cache deletes objects whose owner exists", OWNERS, "bug")
 def careless_collector(faulty: bool) -> list[str]:
     """A ConfigMap belongs to another one that the collector's cache does not show yet."""
-    lab = Lab(faulty=[_CarelessCollector()] if faulty else [])
+    lab = Lab(faulty=[_CacheTrustingCollector()] if faulty else [])
     lab.hold("configmaps")
     owner = lab.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owner"}})
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}
@@ -133,16 +140,17 @@ def careless_collector(faulty: bool) -> list[str]:
     return [] if "kept" in names else ["Secret kept was deleted although its owner is there"]
 
 
-class _BlindBudgets(DisruptionController):
+class _OverwritingDisruptionController(DisruptionController):
     """Writes an old count onto the newest PodDisruptionBudget, which undoes the decrement of an eviction."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Put the status that was counted onto whatever version is there."""
-        found = super().reconcile(key, view, now_ns)
-        return Result([_forced(intent) for intent in found.intents], found.requeue_after_ns)
+        """Reconcile as usual, but write the status without a resourceVersion conflict check."""
+        result = super().reconcile(key, view, now_ns)
+        return Result([_without_conflict_check(intent) for intent in result.intents], result.requeue_after_ns)
 
 
-def _forced(intent: Intent) -> Intent:
+def _without_conflict_check(intent: Intent) -> Intent:
+    """Replace a status update by a get and an update of the latest version, so that it cannot conflict."""
     if not isinstance(intent, Request) or intent.verb != "update":
         return intent
     status, resource, subresource = intent.obj["status"], intent.resource, intent.subresource
@@ -155,8 +163,8 @@ def _forced(intent: Intent) -> Intent:
 
 @scenario("k8s-82149", "the budget's status is written over an eviction, and one Pod too many is evicted", DISRUPTIONS, "bug")
 def budget_race(faulty: bool) -> list[str]:
-    """The controller has not seen the first eviction when another Pod changes; then comes a second eviction."""
-    lab = Lab("pre-1.36", faulty=[_BlindBudgets()] if faulty else [])
+    """Evict a Pod, let the controller recount from a cache that lacks the eviction, and then evict a second Pod."""
+    lab = Lab("pre-1.36", faulty=[_OverwritingDisruptionController()] if faulty else [])
     pod = {"apiVersion": "v1", "kind": "Pod", **template("web", {"fake/stop-delay": "30"}, terminationGracePeriodSeconds=60)}
     for name in "abc":
         lab.create({**pod, "metadata": {**pod["metadata"], "name": name}})
@@ -175,6 +183,7 @@ def budget_race(faulty: bool) -> list[str]:
 
 
 def _evict(lab: Lab, name: str) -> bool:
+    """Request the eviction of a Pod. Return False if the PodDisruptionBudget refuses it."""
     body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": "default"}}
     try:
         lab.call(Request("create", "pods", "default", name, body, "eviction"))
@@ -187,7 +196,7 @@ def _evict(lab: Lab, name: str) -> bool:
 
 @scenario("k8s-54368", "the Pod of a StatefulSet on a dead node is not replaced: at-most-one overrides liveness", REPLICAS, "design")
 def stuck_on_a_dead_node(faulty: bool) -> list[str]:
-    """The node dies; its Pod is deleted after five minutes, but only a kubelet may say that it has stopped."""
+    """Fail the Pod's node. The Pod is deleted after five minutes, but stays Terminating, since no kubelet confirms it."""
     lab = Lab()
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(10)
@@ -203,7 +212,7 @@ def stuck_on_a_dead_node(faulty: bool) -> list[str]:
 
 @scenario("k8s-75836", "a controller waits for the deletion of a Pod that is gone already", REPLICAS, "bug")
 def waits_for_the_gone(faulty: bool) -> list[str]:
-    """The Pod to be deleted vanishes at that moment; the faulty client reports the deletion as one to wait for."""
+    """Delete a Pod and scale down at the same moment. With the bug, the controller never sees the Pod's deletion event."""
     lab = Lab()
     lab.create(workload("ReplicaSet", "web", replicas=2))
     lab.run(10)
@@ -219,15 +228,15 @@ def waits_for_the_gone(faulty: bool) -> list[str]:
     return [f"ReplicaSet web wants 3 Pods and has {count}"] if count != 3 else []
 
 
-class _EagerSets(StatefulSetController):
-    """Treats every set as if its Pods need not wait for one another."""
+class _UnorderedStatefulSetController(StatefulSetController):
+    """Treats every StatefulSet as if its podManagementPolicy were Parallel."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Show the controller another policy than the set has."""
-        return super().reconcile(key, _Parallel(view), now_ns)
+        """Reconcile against a view of the cache in which the policy is replaced."""
+        return super().reconcile(key, _ParallelPolicyView(view), now_ns)
 
 
-class _Parallel:
+class _ParallelPolicyView:
     """A view that shows every StatefulSet with podManagementPolicy Parallel."""
 
     def __init__(self, view: View) -> None:
@@ -237,7 +246,7 @@ class _Parallel:
         return getattr(self._view, name)
 
     def get(self, resource: str, key: str) -> Object | None:
-        """The object, with the other policy."""
+        """Return the cached object, with the policy replaced if it is a StatefulSet."""
         found = self._view.get(resource, key)
         if found is None or resource != "statefulsets.apps":
             return found
@@ -247,81 +256,86 @@ class _Parallel:
 @scenario("sts-order", "an ordered StatefulSet starts its Pods before the one before them is ready", ORDER, "bug")
 def out_of_order(faulty: bool) -> list[str]:
     """Every Pod takes two seconds to become ready."""
-    lab = Lab(faulty=[_EagerSets()] if faulty else [])
+    lab = Lab(faulty=[_UnorderedStatefulSetController()] if faulty else [])
     lab.create(workload("StatefulSet", "db", replicas=3, serviceName="db", template=template("db", {"fake/ready-after": "2"})))
-    broken: list[str] = []
+    violations: list[str] = []
     for _ in range(12):
         lab.run(0.5)
         pods = {pod["metadata"]["name"]: pod for pod in lab.living()}
         for ordinal in (1, 2):
-            before = pods.get(f"db-{ordinal - 1}")
-            if f"db-{ordinal}" in pods and not (before is not None and _is_ready(before)):
-                broken.append(f"db-{ordinal} is there while db-{ordinal - 1} is not ready")
-    return broken[:1]
+            predecessor = pods.get(f"db-{ordinal - 1}")
+            if f"db-{ordinal}" in pods and not (predecessor is not None and _is_ready(predecessor)):
+                violations.append(f"db-{ordinal} is there while db-{ordinal - 1} is not ready")
+    return violations[:1]
 
 
 def _is_ready(pod: Object) -> bool:
     return any(each["type"] == "Ready" and each["status"] == "True" for each in (pod.get("status") or {}).get("conditions") or ())
 
 
-class _HastySets(ReplicaSetController):
+class _DoubleCreatingReplicaSetController(ReplicaSetController):
     """Creates Pods without counting those in flight."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Every burst is sent twice."""
-        found = super().reconcile(key, view, now_ns)
+        """Reconcile as usual, but send each batch of create requests twice."""
+        result = super().reconcile(key, view, now_ns)
         doubled: list[Intent] = []
-        for intent in found.intents:
+        for intent in result.intents:
             doubled += [intent, intent] if isinstance(intent, Burst) and intent.requests[0].verb == "create" else [intent]
-        return Result(doubled, found.requeue_after_ns)
+        return Result(doubled, result.requeue_after_ns)
 
 
 @scenario("rs-overshoot", "a ReplicaSet makes more Pods than it wants and deletes them again", SURPLUS, "bug")
 def overshoot(faulty: bool) -> list[str]:
-    """The Pods are counted at every write."""
-    lab = Lab(faulty=[_HastySets()] if faulty else [])
-    most = [0]
-    lab.server.audit.append(lambda *_: most.__setitem__(0, max(most[0], len(lab.server.peek_all("pods", "default")))))
+    """Create a ReplicaSet, and count its Pods after every write to find the peak."""
+    lab = Lab(faulty=[_DoubleCreatingReplicaSetController()] if faulty else [])
+    peak_count = 0
+
+    def count_pods(*_: object) -> None:
+        nonlocal peak_count
+        peak_count = max(peak_count, len(lab.server.peek_all("pods", "default")))
+
+    lab.server.audit.append(count_pods)
     lab.create(workload("ReplicaSet", "web", replicas=3))
     lab.run(10)
-    return [f"ReplicaSet web wants 3 Pods and had {most[0]}"] if most[0] > 3 else []
+    return [f"ReplicaSet web wants 3 Pods and had {peak_count}"] if peak_count > 3 else []
 
 
-class _RestlessAccounts(ServiceAccountController):
+class _RewritingServiceAccountController(ServiceAccountController):
     """Writes although everything is as it should be."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Touch the account again and again."""
-        found = view.get("serviceaccounts", f"{key}/default")
-        if found is None:
+        """Update the default ServiceAccount, and requeue after one second."""
+        account = view.get("serviceaccounts", f"{key}/default")
+        if account is None:
             return Result(super().reconcile(key, view, now_ns).intents, 10**9)
-        request = Request("update", "serviceaccounts", key, "default", {**found, "imagePullSecrets": [{"name": str(now_ns)}]})
+        request = Request("update", "serviceaccounts", key, "default", {**account, "imagePullSecrets": [{"name": str(now_ns)}]})
         return Result([request], 10**9)
 
 
 @scenario("restless", "a controller that writes although nothing is to be done", IDLE, "bug")
 def restless(faulty: bool) -> list[str]:
-    """An idle cluster for a minute."""
-    lab = Lab(faulty=[_RestlessAccounts()] if faulty else [])
+    """Count the writes of an idle cluster for a minute, apart from Lease renewals."""
+    lab = Lab(faulty=[_RewritingServiceAccountController()] if faulty else [])
     before = len(lab.writes)
     lab.run(60)
     count = sum(1 for _, resource, _ in lab.writes[before:] if resource != "leases.coordination.k8s.io")
     return [f"{count} writes in an idle cluster within a minute"] if count else []
 
 
-class _ScanningJobs(JobController):
-    """Counts the Pods that exist in place of those that have finished: completions fall when Pods vanish."""
+class _RecountingJobController(JobController):
+    """Counts only the succeeded Pods that still exist, so a Job's completions fall when its Pods are deleted."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """After the sync, write the number of succeeded Pods that are there."""
-        found = super().reconcile(key, view, now_ns)
+        """Once the Job is in sync, overwrite ``status.succeeded`` with the number of existing succeeded Pods."""
+        result = super().reconcile(key, view, now_ns)
         job_ = view.get("jobs.batch", key)
         if key.startswith(ORPHAN) or job_ is None:
-            return found
+            return result
         pods = [pod for pod in view.list("pods", job_["metadata"]["namespace"]) if (pod.get("status") or {}).get("phase") == "Succeeded"]
         succeeded = (job_.get("status") or {}).get("succeeded", 0)
-        if succeeded <= len(pods) or found.intents:
-            return found
+        if succeeded <= len(pods) or result.intents:
+            return result
         status = {**job_["status"], "succeeded": len(pods)}
         return Result([Request("update", "jobs.batch", "default", job_["metadata"]["name"], {**job_, "status": status}, "status")])
 
@@ -329,15 +343,15 @@ class _ScanningJobs(JobController):
 @scenario("k8s-81227", "the completions of a Job fall when its Pods vanish", JOBS, "bug")
 def falling_completions(faulty: bool) -> list[str]:
     """A Pod of a Job is deleted after it was counted."""
-    lab = Lab(faulty=[_ScanningJobs()] if faulty else [])
+    lab = Lab(faulty=[_RecountingJobController()] if faulty else [])
     lab.create(job("work", {"fake/run-for": "2"}, completions=4, parallelism=1))
     lab.run_until(lambda: lab.get("jobs.batch", "work").get("status", {}).get("succeeded", 0) >= 2)
     for pod in lab.all("pods"):
         if (pod.get("status") or {}).get("phase") == "Succeeded":
             lab.delete("pods", pod["metadata"]["name"])
     lab.run(30)
-    # What the controller tries to write: the apiserver refuses a count that falls.
+    # Inspect the controller's requests instead of the stored Job, because the apiserver refuses a count that falls.
     updates = [request for request in lab.link.requests if (request.resource, request.subresource) == ("jobs.batch", "status")]
     counts = [request.obj["status"].get("succeeded", 0) for request in updates]
-    falls = [(one, other) for one, other in pairwise(counts) if other < one]
+    falls = [(earlier, later) for earlier, later in pairwise(counts) if later < earlier]
     return [f"the completions of Job work fell from {falls[0][0]} to {falls[0][1]}"] if falls else []

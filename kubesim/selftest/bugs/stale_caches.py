@@ -1,18 +1,23 @@
-"""Bugs of stale caches. Before v1.36 a controller could act before it saw its own writes; since then it waits for them."""
+"""Scenarios for ``kubesim scenarios`` that reproduce bugs caused by stale informer caches.
+
+Before Kubernetes v1.36, a controller could act before its cache showed its own writes. Since then it waits for them. Each scenario runs on
+a ``Lab``, a small test cluster, and returns the violations that it observed. ``lab.hold`` stalls the controllers' watch of a resource, and
+``lab.living`` lists the active Pods.
+"""
 
 from kubesim.selftest.bugs import scenario
 from kubesim.selftest.lab import Lab, job, workload
 from kubesim.testing.rules import DAEMONS, ENDPOINTS, IDLE, JOBS, SURPLUS
 
 
-def _mode(faulty: bool) -> str:
+def _kubernetes_version(faulty: bool) -> str:
     return "pre-1.36" if faulty else "1.36"
 
 
 @scenario("k8s-129795", "expectations expire while the watch of Pods lags, and the ReplicaSet makes its Pods again", SURPLUS, "pre-1.36")
 def expired_expectations(faulty: bool) -> list[str]:
     """The watch of Pods stalls for six minutes; a change of the ReplicaSet wakes its controller."""
-    lab = Lab(_mode(faulty))
+    lab = Lab(_kubernetes_version(faulty))
     lab.hold("pods")
     lab.create(workload("ReplicaSet", "web", replicas=3))
     lab.run(1)
@@ -26,7 +31,7 @@ def expired_expectations(faulty: bool) -> list[str]:
 @scenario("k8s-93374", "a second EndpointSlice for the same Pods, because the first is not in the cache yet", ENDPOINTS, "pre-1.36")
 def duplicate_slices(faulty: bool) -> list[str]:
     """The watch of EndpointSlices lags while Pods become ready."""
-    lab = Lab(_mode(faulty))
+    lab = Lab(_kubernetes_version(faulty))
     spec = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
     lab.hold("endpointslices.discovery.k8s.io")
     lab.create({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec})
@@ -34,15 +39,15 @@ def duplicate_slices(faulty: bool) -> list[str]:
     lab.create(workload("ReplicaSet", "web", replicas=2))
     lab.run(5)
     slices = lab.all("endpointslices.discovery.k8s.io")
-    addresses = [address for piece in slices for endpoint in piece.get("endpoints") or () for address in endpoint["addresses"]]
-    extra = len(slices) > 1 or len(addresses) > len(set(addresses))
-    return [f"Service web has {len(slices)} slices, which show {addresses}"] if extra else []
+    addresses = [address for each in slices for endpoint in each.get("endpoints") or () for address in endpoint["addresses"]]
+    has_duplicates = len(slices) > 1 or len(addresses) > len(set(addresses))
+    return [f"Service web has {len(slices)} slices, which show {addresses}"] if has_duplicates else []
 
 
 @scenario("k8s-130103", "a Job that does not see its own status makes a Pod more than it needs", JOBS, "pre-1.36")
 def job_makes_one_more(faulty: bool) -> list[str]:
-    """The Job's watch lags from the moment its Pod has succeeded; the Pod is counted, released and deleted meanwhile."""
-    lab = Lab(_mode(faulty))
+    """The watch of Jobs stalls just before the Pod succeeds. Meanwhile the Pod is counted, loses its finalizer and is deleted."""
+    lab = Lab(_kubernetes_version(faulty))
     lab.create(job("once", {"fake/run-for": "6"}))
     lab.run_until(lambda: lab.get("jobs.batch", "once").get("status", {}).get("ready") == 1)
     lab.run(0.5)
@@ -51,14 +56,14 @@ def job_makes_one_more(faulty: bool) -> list[str]:
     for pod in lab.all("pods"):
         lab.delete("pods", pod["metadata"]["name"])
     lab.run(30)
-    made = lab.made("pods")
-    return [f"Job once needs 1 Pod and made {made}"] if made > 1 else []
+    created_count = lab.made("pods")
+    return [f"Job once needs 1 Pod and made {created_count}"] if created_count > 1 else []
 
 
 @scenario("sieve-stale-statefulset", "a StatefulSet that does not see its Pods tries to make them for ever", IDLE, "pre-1.36")
 def statefulset_storm(faulty: bool) -> list[str]:
     """The watch of Pods lags; every attempt gets AlreadyExists."""
-    lab = Lab(_mode(faulty))
+    lab = Lab(_kubernetes_version(faulty))
     lab.hold("pods")
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(60)
@@ -68,7 +73,7 @@ def statefulset_storm(faulty: bool) -> list[str]:
 
 @scenario("k8s-54096", "a DaemonSet controller that restarts on an old list puts a second Pod on every node", DAEMONS, "design")
 def daemons_twice(faulty: bool) -> list[str]:
-    """The controller dies after it has made its Pods; the next one lists from an apiserver that lags (KEP-5647 leaves restarts out)."""
+    """The controller restarts after creating its Pods, and gets a stale list of Pods. KEP-5647 does not cover restarts."""
     lab = Lab()
     if faulty:
         lab.inject("stale-read", verb="list", resource="pods")

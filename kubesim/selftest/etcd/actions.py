@@ -1,7 +1,9 @@
-"""The steps of a schedule: operations of clients, faults of members, links, disks and clocks, and changes of membership.
+"""The actions of randomized etcd tests: client operations, faults of members, links, disks and clocks, and membership changes.
 
-``ACTIONS`` maps the kind of a step to its function; every function takes any target and key, so that a schedule can be drawn, cut and
-changed freely. ``OPERATIONS`` are the kinds that are not faults.
+A test case (a schedule) is a list of ``Step``s, and ``ACTIONS`` maps ``step.kind`` to the function that performs it on the current ``Run``.
+``step.target`` selects a client or a member: 0 is the leader, or the client that knows all members, and n is the n-th member, or the client
+that knows only that member. ``step.key`` selects a key, or how severe a fault is. Every function accepts any target and key, so that
+schedules can be generated and shrunk freely.
 """
 
 from __future__ import annotations
@@ -26,8 +28,8 @@ MEMBERS_MAX = 7
 # -- clients
 
 
-def _newest(run: Run, key: bytes) -> int:
-    """The mod revision of a key by the reference: what a client that had just read would use."""
+def _mod_revision(run: Run, key: bytes) -> int:
+    """Return the current mod revision of a key, or 0 if it does not exist, from the checker's reference copy of the store."""
     record = run.checks.reference.state.store.get(key)
     return 0 if record is None else record.mod_revision
 
@@ -41,12 +43,13 @@ def _put(run: Run, step: Step) -> None:
 
 
 def _put_if(run: Run, step: Step) -> None:
+    """Put a key if its mod revision matches. Depending on ``step.key``, the expected revision is current or too low by one."""
     stale = step.key // len(KEYS) % 2
-    run.send(step.target, "put_if", _key(step), run.new_value(), max(_newest(run, _key(step)) - stale, 0))
+    run.send(step.target, "put_if", _key(step), run.new_value(), max(_mod_revision(run, _key(step)) - stale, 0))
 
 
 def _delete_if(run: Run, step: Step) -> None:
-    revision = _newest(run, _key(step))
+    revision = _mod_revision(run, _key(step))
     if revision:
         run.send(step.target, "delete_if", _key(step), revision)
 
@@ -56,13 +59,13 @@ def _get(run: Run, step: Step) -> None:
 
 
 def _get_everywhere(run: Run, step: Step) -> None:
-    """Every client at once."""
+    """Read the key through every client at once."""
     for number in range(len(run.clients)):
         run.send(number, "range", _key(step), None)
 
 
 def _put_everywhere(run: Run, step: Step) -> None:
-    """Every client at once."""
+    """Write the key through every client at once."""
     for number in range(len(run.clients)):
         run.send(number, "put", _key(step), run.new_value())
 
@@ -76,7 +79,7 @@ def _grant(run: Run, step: Step) -> None:
 
 
 def _put_leased(run: Run, step: Step) -> None:
-    """The lowest bit of ``key`` chooses the key and the others the lease, so that a lease sometimes has both keys."""
+    """Put a key with a lease. The lowest bit of ``step.key`` selects the key and the others the lease, so a lease may get both keys."""
     run.send(step.target, "put", LEASED_KEYS[step.key % len(LEASED_KEYS)], run.new_value(), run.lease(step))
 
 
@@ -89,13 +92,13 @@ def _revoke(run: Run, step: Step) -> None:
 
 
 def _put_pair(run: Run, step: Step) -> None:
-    """Two keys in one revision."""
+    """Write two keys in one revision."""
     value = run.new_value()
     run.send(step.target, "txn", TxnRequest((), tuple(PutRequest(key, value) for key in PAIR)))
 
 
 def _read_and_put(run: Run, step: Step) -> None:
-    """A write that also reads an old revision: it may be compacted by the time that it is executed."""
+    """Send a transaction that writes a key and reads at an old revision, which may be compacted by the time it is applied."""
     old = max(run.checks.reference.state.store.revision - step.key, 1)
     operations = (RangeRequest(b"a", b"z", revision=old), PutRequest(PAIR[0], run.new_value()))
     run.send(step.target, "txn", TxnRequest((), operations))
@@ -122,7 +125,7 @@ def _power_off(run: Run, step: Step) -> None:
 
 
 def _restart(run: Run, step: Step) -> None:
-    """The n-th member; 0: all that are down."""
+    """Restart the target member. Here target 0 means all members that are down."""
     for host in run.cluster.hosts if step.target == 0 else [run.host(step.target)]:
         run.cluster.restart(host)
 
@@ -139,24 +142,24 @@ def _pause(run: Run, step: Step) -> None:
 
 
 def _resume(run: Run, step: Step) -> None:
-    """The n-th member; 0: all."""
+    """Resume the target member. Here target 0 means all members."""
     for host in run.cluster.hosts if step.target == 0 else [run.host(step.target)]:
         run.cluster.resume(host)
 
 
 def _freeze(run: Run, step: Step) -> None:
-    """Pause and isolate a member, as during the migration of a virtual machine. Its own client reaches it once it resumes."""
+    """Pause and isolate a member, as during the migration of a virtual machine. Its client reaches it again once it resumes."""
     _isolate(run, step)
     _pause(run, step)
 
 
 def _isolate(run: Run, step: Step) -> None:
-    """Cut off a member with its own client."""
+    """Cut a member and its client off from the rest of the network."""
     _cut_off(run, [run.host(step.target)])
 
 
-def _minority(run: Run, step: Step) -> None:
-    """Cut off the leader and the n-th member, with their own clients."""
+def _isolate_minority(run: Run, step: Step) -> None:
+    """Cut the leader, the target member and their clients off from the rest of the network."""
     _cut_off(run, [run.host(0), run.host(step.target)])
 
 
@@ -166,7 +169,7 @@ def _cut_off(run: Run, hosts: list[str]) -> None:
 
 
 def _partition(run: Run, step: Step) -> None:
-    """Two groups, by the bits of target and key."""
+    """Split the network in two. Each member and its client go to the side given by one bit of the target and the key."""
     bits = step.target + 8 * step.key
     groups: tuple[list[str], list[str]] = ([], [])
     for position, host in enumerate(run.cluster.hosts):
@@ -178,13 +181,13 @@ def _partition(run: Run, step: Step) -> None:
 
 
 def _cut_one_way(run: Run, step: Step) -> None:
-    """From a member to another, or, with an odd key, the other way."""
+    """Drop the messages from the target to another member, or in the opposite direction if ``step.key`` is odd."""
     one, other = run.host(step.target), run.host(1 + step.key // 2)
     if one != other:
         run.cluster.cut(*((other, one) if step.key % 2 else (one, other)), one_way=True)
 
 
-def _mend(run: Run, step: Step) -> None:
+def _heal_network(run: Run, step: Step) -> None:
     run.cluster.network.heal()
 
 
@@ -197,14 +200,18 @@ def _slow_disk(run: Run, step: Step) -> None:
 
 
 def _skew(run: Run, step: Step) -> None:
+    """Make a member's clock run fast or slow, and offset it by some hours."""
     rate_ppm = (-SKEW_PPM_MAX, SKEW_PPM_MAX, 0, -SKEW_PPM_MAX // 2)[step.key % 4]
     run.cluster.skew(run.host(step.target), rate_ppm, (step.key - 2) * 3600 * SECOND)
 
 
 def _bad_links(run: Run, step: Step) -> None:
+    """Make all links lose, duplicate and reorder messages. Key 0 makes them reliable."""
     loss = (0, 5, 30, 60)[step.key % 4] / 100
     jitter_ns = 30 * MILLISECOND if step.key else 0
-    run.cluster.set_links(LinkProfile(MILLISECOND, jitter_ns, loss, loss / 10, loss / 2))  # more duplicates would multiply
+    duplication = loss / 10  # kept low, because duplicates cause responses that are duplicated again
+    reorder = loss / 2
+    run.cluster.set_links(LinkProfile(MILLISECOND, jitter_ns, loss, duplication, reorder))
 
 
 def _move_leader(run: Run, step: Step) -> None:
@@ -246,7 +253,10 @@ def _promote(run: Run, step: Step) -> None:
 
 
 def _remove(run: Run, step: Step) -> None:
-    """Never one of two members: if the other does not learn that the removal is committed, it waits for ever, as in etcd."""
+    """Remove the target member, unless there are fewer than three voters.
+
+    With two voters, the remaining one may never learn that the removal was committed, and would then wait forever, as in etcd.
+    """
     leader = run.cluster.leader
     if leader is None or len(leader.node.raft.tracker.config.incoming) < 3:
         return
@@ -282,10 +292,10 @@ ACTIONS: dict[str, Callable[[Run, Step], None]] = {
     "resume": _resume,
     "freeze": _freeze,
     "isolate": _isolate,
-    "minority": _minority,
+    "minority": _isolate_minority,
     "partition": _partition,
     "cut_one_way": _cut_one_way,
-    "mend": _mend,
+    "mend": _heal_network,
     "stall_disk": _stall_disk,
     "slow_disk": _slow_disk,
     "skew": _skew,
@@ -297,6 +307,7 @@ ACTIONS: dict[str, Callable[[Run, Step], None]] = {
     "remove": _remove,
 }
 
+# The kinds of steps that are client operations.
 OPERATIONS = (
     "put",
     "get",

@@ -1,7 +1,9 @@
-"""Draws schedules from a seed, and shrinks one that breaks a rule. ``tools/soak.py`` and the tests use it.
+"""Generates random test cases for the simulated etcd, and shrinks those that fail. ``tools/soak.py`` and the tests use it.
 
-Drawing is swarm testing (Groce et al., 2012): each schedule chooses which operations and faults it uses at all, their frequency, its
-pace and its cluster's settings. So rare combinations are tried often, and no fault hides another. Most schedules also contain scenes.
+A test case is a ``Schedule``: cluster settings and a list of steps, each an operation or a fault followed by a wait (its "pace").
+
+Generation is swarm testing (Groce et al., 2012): each schedule uses only a random subset of the operations and faults, so rare combinations
+are tried often and no fault always hides another. Schedules may also contain scenes, which are prepared sequences of related steps.
 
 Shrinking is delta debugging (Zeller, 2002) on the list of steps, followed by smaller numbers. The same rule must stay broken.
 """
@@ -32,15 +34,15 @@ class Found(NamedTuple):
 
 
 def draw_schedule(seed: int) -> Schedule:
-    """Draw a schedule; the same for the same seed."""
-    stream = Stream(seed, "schedule")
-    operations = ["put", *_some(stream, OPERATIONS[1:], 3)]
-    faults = _some(stream, FAULTS, 4)
+    """Generate a schedule. The same seed gives the same schedule."""
+    stream = Stream(seed, "schedule")  # a random number generator
+    operations = ["put", *_random_subset(stream, OPERATIONS[1:], 3)]
+    faults = _random_subset(stream, FAULTS, 4)
     fault_percent = stream.choice((15, 30, 50)) if faults else 0
     paces = stream.choice(((0, 1, 2), (1, 2, 3, 4), tuple(range(len(PACES_NS)))))
     targets = (0, *(stream.below(6) for _ in range(1 + stream.below(4))))
     keys_count = 1 + stream.below(8)
-    scenes = _some(stream, SCENES, 2)
+    scenes = _random_subset(stream, SCENES, 2)
     scene_percent = stream.choice((0, 20, 50)) if scenes else 0
     steps: list[Step] = []
     steps_count = STEPS_MIN + stream.below(STEPS_SPAN)
@@ -54,7 +56,8 @@ def draw_schedule(seed: int) -> Schedule:
     return Schedule(seed, stream.choice((1, 2, 3, 3, 3, 3, 4, 5)), _draw_knobs(stream), tuple(steps))
 
 
-def _some(stream: Stream, kinds: tuple[T, ...], one_in: int) -> list[T]:
+def _random_subset(stream: Stream, kinds: tuple[T, ...], one_in: int) -> list[T]:
+    """Keep each of ``kinds`` with probability ``1 / one_in``."""
     return [kind for kind in kinds if stream.below(one_in) == 0]
 
 
@@ -73,7 +76,7 @@ def _draw_knobs(stream: Stream) -> Knobs:
 
 
 def try_schedule(schedule: Schedule) -> tuple[Outcome | None, Found | None]:
-    """Run a schedule and return its outcome or the rule that it broke; neither if it was abandoned."""
+    """Run a schedule. Return (outcome, None) if it passes, (None, violation) if it fails, and (None, None) if it is abandoned."""
     try:
         return run_schedule(schedule), None
     except Undecided:
@@ -95,21 +98,21 @@ def shrink(found: Found, runs_max: int = RUNS_MAX) -> Found:
             return False
         tried.add(schedule)
         runs += 1
-        _, new = try_schedule(schedule)
-        if new is not None and new.rule == found.rule:
-            found = new
+        _, violation = try_schedule(schedule)
+        if violation is not None and violation.rule == found.rule:
+            found = violation
             return True
         return False
 
     _drop_steps(found, is_broken)
-    for candidate in _simpler(lambda: found.schedule):
+    for candidate in _simpler_schedules(lambda: found.schedule):
         is_broken(candidate)
     _drop_steps(found, is_broken)
     return found
 
 
 def _drop_steps(found: Found, is_broken: Callable[[Schedule], bool]) -> None:
-    """Remove halves, quarters and at last single steps, as long as the rule stays broken."""
+    """Remove halves, then quarters and finally single steps, as long as the rule stays broken."""
     schedule = found.schedule
     size = max(len(schedule.steps) // 2, 1)
     while True:
@@ -125,14 +128,14 @@ def _drop_steps(found: Found, is_broken: Callable[[Schedule], bool]) -> None:
         size //= 2
 
 
-def _simpler(current: Callable[[], Schedule]) -> Iterator[Schedule]:
-    """Yield schedules that are simpler than the current one, which may change in between."""
+def _simpler_schedules(current: Callable[[], Schedule]) -> Iterator[Schedule]:
+    """Yield simpler variants of ``current()``, the smallest failing schedule so far, which may change between yields."""
     for member_count in (1, 3):
         if member_count < current().member_count:
             yield current()._replace(member_count=member_count)
-    for name, usual in Knobs()._asdict().items():
-        if getattr(current().knobs, name) != usual:
-            yield current()._replace(knobs=current().knobs._replace(**{name: usual}))
+    for name, default in Knobs()._asdict().items():
+        if getattr(current().knobs, name) != default:
+            yield current()._replace(knobs=current().knobs._replace(**{name: default}))
     for position in range(len(current().steps)):
         for field in ("pace", "key", "target"):
             for value in (0, 1, 2):

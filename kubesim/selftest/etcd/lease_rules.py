@@ -1,4 +1,4 @@
-"""The rules about leases, which hold only within the clock drift that the schedules inject.
+"""Checks of etcd's leases for the randomized tests. They assume that no member's clock drifts by more than ``SKEW_PPM_MAX``.
 
 - L1: revoking a lease takes one revision, or none if it has no keys, and leaves no key behind.
 - L3: a lease expires no sooner than its TTL after the last acknowledged renewal, or the last change of leader.
@@ -18,7 +18,7 @@ SLACK_NS = SECOND  # a deposed leader may believe that it leads for two election
 
 
 class LeaseChecks(StepChecks):
-    """The checks of ``Quorum(debug=True)``, and the rules about leases."""
+    """Adds the lease rules to the checks of ``Quorum(debug=True)``. ``reference`` is the checker's own copy of etcd's state."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -26,11 +26,11 @@ class LeaseChecks(StepChecks):
         self._extended_term = 0  # the last term whose leader has restarted all leases
 
     def renewed(self, member: Member, lease_id: int, ttl_seconds: int) -> None:
-        """Note the time of a renewal."""
+        """Record the time of a renewal."""
         self._renewed_ns[lease_id] = member.kernel.now_ns
 
     def applied(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
-        """Check a revocation when the first member applies it, and note grants and changes of leader."""
+        """Check a revocation when the first member applies it, and record grants and changes of leader."""
         is_new = entry.index == self.reference.applied_index + 1 and entry.type == NORMAL and entry.data is not None
         kind = entry.data.request[0] if is_new else None
         if kind == "revoke":
@@ -39,28 +39,31 @@ class LeaseChecks(StepChecks):
             super().applied(member, entry, answer, error)
         if kind == "grant" and error is None:
             self._renewed_ns[answer] = member.kernel.now_ns
-        if entry.data is None and member.is_leader and self._extended_term < entry.term == member.node.raft.term:
+        # A new leader begins its term with an empty entry, and gives every lease its full TTL again.
+        if entry.data is None and member.is_leader and entry.term > self._extended_term and entry.term == member.node.raft.term:
             self._extended_term = entry.term
             self._renewed_ns = dict.fromkeys(self._renewed_ns, member.kernel.now_ns)
 
     def _apply_revocation(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
         lease_id, store = entry.data.request[1], self.reference.state.store
-        if entry.data.number is None:  # no client waits for it, so it is an expiry
+        if entry.data.number is None:  # no client requested this revocation, so the lease has expired
             self._check_expiry(lease_id, member.kernel.now_ns)
-        keys, before = self._keys(lease_id), store.revision
+        keys, before = self._keys_with_lease(lease_id), store.revision
         super().applied(member, entry, answer, error)
         revisions = store.revision - before
         require(revisions == bool(keys), "L1", f"revoking {lease_id:x} takes {revisions} revisions for {len(keys)} keys")
-        require(not self._keys(lease_id), "L1", f"the revoked lease {lease_id:x} leaves keys behind")
+        require(not self._keys_with_lease(lease_id), "L1", f"the revoked lease {lease_id:x} leaves keys behind")
 
-    def _keys(self, lease_id: int) -> list[bytes]:
-        """The keys that have this lease, found by a scan and not through the lease."""
-        return [record.key for record in self.reference.state.store.range(b"\0", b"\0").kvs if record.lease == lease_id != 0]
+    def _keys_with_lease(self, lease_id: int) -> list[bytes]:
+        """Return the keys that have this lease. It scans the store, since the lease's own list of keys may be wrong."""
+        records = self.reference.state.store.range(b"\0", b"\0").kvs
+        return [record.key for record in records if lease_id and record.lease == lease_id]
 
     def _check_expiry(self, lease_id: int, now_ns: int) -> None:
         _, ttl_seconds = self.reference.state.leases.time_to_live(lease_id, 0)
         if ttl_seconds and lease_id in self._renewed_ns:
             lived_ns = now_ns - self._renewed_ns[lease_id]
-            least_ns = ttl_seconds * SECOND * PARTS // (PARTS + SKEW_PPM_MAX) - SLACK_NS
+            # The TTL as measured by the fastest allowed clock. PARTS is one million.
+            lifetime_min_ns = ttl_seconds * SECOND * PARTS // (PARTS + SKEW_PPM_MAX) - SLACK_NS
             text = f"lease {lease_id:x} of {ttl_seconds} s ends {lived_ns / SECOND:.3f} s after its last renewal"
-            require(lived_ns >= least_ns, "L3", text)
+            require(lived_ns >= lifetime_min_ns, "L3", text)

@@ -1,10 +1,11 @@
-"""Runs a schedule: a list of steps, each an operation or a fault followed by a wait, with the checks of ``Quorum(debug=True)``.
+"""Runs one randomized test case, a ``Schedule``, on a simulated etcd cluster with the checks of ``Quorum(debug=True)``.
 
-A schedule is plain data and decides the whole run, so it can be shrunk. Unlike ``QuorumMachine``, it sends requests without waiting for
-them and needs no threads, which makes it fast enough to find all planted bugs. After the steps all faults end: a leader must appear,
-every client's write must succeed in time, and all members must reach the same state. Then the history and the watches are checked.
+A schedule is a list of steps, each a client operation or a fault followed by a wait. It is plain data and determines the whole run, so it
+can be shrunk. Unlike the hypothesis-based ``QuorumMachine``, it sends requests without waiting for them and needs no threads, which makes
+it fast enough to find all the planted bugs in ``bugs``.
 
-In a step ``target`` 0 is the leader of that moment, n > 0 the n-th member; ``key`` chooses one of a few keys, or how bad a fault is.
+After the last step all faults end. Then a leader must appear, every client must be able to write, and all members must reach the same
+state. Finally the recorded requests and watches are checked. Codes such as K9 name rules in docs/reference/rules.md.
 """
 
 from collections.abc import Callable
@@ -32,11 +33,11 @@ PACES_NS = (0, MILLISECOND, 20 * MILLISECOND, 150 * MILLISECOND, 400 * MILLISECO
 
 
 class Undecided(Exception):
-    """A schedule that was abandoned because its messages multiplied; it has no verdict."""
+    """The schedule was abandoned because duplicated messages caused too many events. It has neither passed nor failed."""
 
 
 class Knobs(NamedTuple):
-    """Settings that differ from etcd's defaults, so that rare events become frequent."""
+    """Settings of the members and the network, which are varied so that rare events become frequent."""
 
     snapshot_count: int = 10_000
     catch_up_count: int = 5_000
@@ -45,11 +46,15 @@ class Knobs(NamedTuple):
     duplication_percent: int = 0
     reorder_percent: int = 0
     jitter_ns: int = 250 * MICROSECOND
-    in_turns: bool = False
+    in_turns: bool = False  # a member handles all input of one virtual time in a single Raft step
 
 
 class Step(NamedTuple):
-    """One step: do ``kind``, then wait ``PACES_NS[pace]``."""
+    """One step: perform the action ``kind``, then wait ``PACES_NS[pace]``.
+
+    ``target`` 0 is the current leader, and n > 0 the n-th member; for client operations it selects a client. ``key`` selects one of a few
+    keys, or how severe a fault is.
+    """
 
     kind: str
     target: int = 0
@@ -67,7 +72,7 @@ class Schedule(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """The size of a run: its virtual time, and the steps of members, operations and watch events that were checked."""
+    """The size of a run that passed: its virtual time, and how many Raft steps, operations and watch events were checked."""
 
     virtual_ns: int
     step_count: int
@@ -76,7 +81,7 @@ class Outcome(NamedTuple):
 
 
 class Run:
-    """One schedule being run."""
+    """The cluster, the clients and the recorded history of one run of a schedule."""
 
     def __init__(self, schedule: Schedule) -> None:
         knobs = schedule.knobs
@@ -103,7 +108,7 @@ class Run:
             in_turns=knobs.in_turns,
         )
         self.history = History(self.kernel, self.kernel.now_ns)
-        self.new_value = count(1).__next__  # a value that no other write has
+        self.new_value = count(1).__next__  # returns a value that no other write has
         self.leases: list[int] = []
         self.watches: list[tuple[Watch, WatchRecord]] = []
         # One client knows all members, and each other one knows a single member.
@@ -114,12 +119,12 @@ class Run:
     # -- the two phases
 
     def run(self) -> Outcome:
-        """Run it to the end. Raises Broken, or an AssertionError of the members, at the first violation."""
+        """Run all steps and the final checks. Raises Broken, or an AssertionError of a member, at the first violation."""
         for step in self.schedule.steps:
-            self.take(step)
+            self.perform(step)
         return self.finish()
 
-    def take(self, step: Step) -> None:
+    def perform(self, step: Step) -> None:
         """Do one step and wait."""
         ACTIONS[step.kind](self, step)
         wait_ns = PACES_NS[step.pace % len(PACES_NS)]
@@ -132,7 +137,7 @@ class Run:
             raise Undecided(f"more than {EVENTS_MAX} events in {duration_ns / SECOND} s")
 
     def finish(self) -> Outcome:
-        """Heal, and check the histories."""
+        """End all faults, and check the recorded requests and watches."""
         self.heal()
         self.history.check_order()
         self.checks.check()
@@ -152,30 +157,31 @@ class Run:
         for number in sorted(waiting):
             self._write_until_done(number, waiting)
         while waiting and kernel.now_ns < deadline_ns:
-            self._start_added()
+            self._start_added_members()
             self.run_for(100 * MILLISECOND)
-            waiting -= {number for number in sorted(waiting) if self._is_out(number)}
+            waiting -= {number for number in sorted(waiting) if self._has_lost_its_member(number)}
         require(cluster.leader is not None, "liveness", f"no leader {HEALED_NS_MAX // SECOND} s after healing")
         require(not waiting, "liveness", f"the clients {sorted(waiting)} cannot write {HEALED_NS_MAX // SECOND} s after healing")
         self.run_for(10 * SECOND)  # requests in flight end, leases expire and watches catch up
-        self._check_settled()
+        self._check_members_current()
 
-    def _start_added(self) -> None:
+    def _start_added_members(self) -> None:
         """Start the members that were added although the client got no response: without them there may be no majority."""
         for member in list(self.checks.raft.members.values()):
             for info in list(member.members.by_id.values()):
                 if info.host not in self.cluster.machines and not self._is_removed_id(info.member_id):
                     self.cluster.add_member(info.member_id, info.host, list(member.members.by_id.values()))
 
-    def _member_of(self, number: int) -> Member | None:
+    def _member_of_client(self, number: int) -> Member | None:
         return None if not number or number > len(self.cluster.hosts) else self.cluster.member(self.cluster.hosts[number - 1])
 
-    def _is_out(self, number: int) -> bool:
-        member = self._member_of(number)
+    def _has_lost_its_member(self, number: int) -> bool:
+        """Return whether client ``number`` knows only one member, and that member was removed from the cluster."""
+        member = self._member_of_client(number)
         return member is not None and (member.is_removed or self._is_removed(member))
 
     def _is_removed(self, member: Member) -> bool:
-        """Whether the cluster has removed it, even if it has not learned of that."""
+        """Return whether the cluster has removed ``member``, even if the member has not learned of it."""
         return self._is_removed_id(member.member_id)
 
     def _is_removed_id(self, member_id: int) -> bool:
@@ -190,7 +196,7 @@ class Run:
 
         self.clients[number].submit(("put", b"healed/%d" % number, number), done)
 
-    def _check_settled(self) -> None:
+    def _check_members_current(self) -> None:
         """K9, K10: every member has applied the whole log."""
         reference = self.checks.reference
         for host in self.cluster.hosts:
@@ -213,7 +219,7 @@ class Run:
     # -- for the actions
 
     def host(self, target: int) -> str:
-        """The n-th member's host; 0: the leader's."""
+        """Return the host of the n-th member, or of the leader for target 0."""
         hosts = self.cluster.hosts
         if target == 0:
             leader = self.cluster.leader
@@ -221,7 +227,7 @@ class Run:
         return hosts[(target - 1) % len(hosts)]
 
     def client(self, target: int) -> EtcdClient:
-        """The n-th client; 0: the one that knows all members."""
+        """Return the n-th client. Client 0 is the one that knows all members."""
         return self.clients[target % len(self.clients)]
 
     def send(self, target: int, *request: Any, serializable: bool = False, then: Callable[[Any], object] = bool) -> None:
@@ -243,7 +249,7 @@ class Run:
         self.watches.append((self.client(target).watch(key, range_end, start_revision, record.received, record.ended), record))
 
     def lease(self, step: Step) -> int:
-        """One of the leases that were granted; 0 when there is none."""
+        """Return the ID of the granted lease that ``step.key`` selects, or 0 if none was granted."""
         return self.leases[step.key // 2 % len(self.leases)] if self.leases else 0
 
 

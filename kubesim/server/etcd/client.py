@@ -52,7 +52,7 @@ class RemoteError(EtcdError):
 
 def read_endpoints(text: str) -> list[Endpoint]:
     """Parse a list such as ``http://127.0.0.1:2379,https://...``. Raises BadEndpoint."""
-    found = []
+    endpoints = []
     for url in text.split(","):
         parts = urlsplit(url.strip())
         try:
@@ -61,17 +61,17 @@ def read_endpoints(text: str) -> list[Endpoint]:
             port = None
         if parts.scheme not in ("http", "https") or not parts.hostname or not port or parts.path.strip("/"):
             raise BadEndpoint(f"{url.strip()!r}; expected URLs such as http://127.0.0.1:2379, with commas between them")
-        found.append(Endpoint(parts.hostname, port, parts.scheme == "https"))
-    return found
+        endpoints.append(Endpoint(parts.hostname, port, parts.scheme == "https"))
+    return endpoints
 
 
 class _Connection(asyncio.Protocol):
-    """One connection."""
+    """An HTTP/2 connection to one etcd member."""
 
     def __init__(self, on_lost: Callable[["_Connection"], object]) -> None:
         self.transport: asyncio.Transport
         self.http: ClientConnection
-        self.has_heard = True
+        self.has_received = True  # whether any bytes have arrived since the last ping
         self._on_lost = on_lost
 
     def connection_made(self, transport: Any) -> None:
@@ -81,8 +81,8 @@ class _Connection(asyncio.Protocol):
         self.http.begin()
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes."""
-        self.has_heard = True
+        """Process bytes. Close the connection once it has ended, or has no streams and can open no more (``is_spent``)."""
+        self.has_received = True
         self.http.receive(data)
         if self.http.is_over or (self.http.is_spent and not self.http.streams):
             self.transport.close()
@@ -94,7 +94,7 @@ class _Connection(asyncio.Protocol):
 
 
 class _Call:
-    """One gRPC call. ``on_message`` gets each response, and then ``on_end`` None or the error, once."""
+    """The stream handler of one gRPC call. It calls ``on_message`` for each response, then ``on_end`` once, with the error or None."""
 
     __slots__ = ("_is_over", "_messages", "_method", "_on_end", "_on_message", "stream")
 
@@ -107,29 +107,29 @@ class _Call:
         self.stream: ClientStream
 
     def data(self, data: bytes) -> None:
-        """Take bytes of the response."""
+        """Decode the response messages that these bytes complete."""
         for _, message in self._messages.take(data):
             self._on_message(decode(self._method.response, message))
 
     def end_of_request(self) -> None:
-        """The response is complete; its trailers have the status."""
+        """Handle the end of the response, whose trailers have the status. The method's name comes from the server side."""
         headers = self.stream.headers
         self.stream.close()
         status = headers.get("grpc-status", "")
         if status == "0":
-            self._over(None)
+            self._finish(None)
         else:
             code = int(status) if status.isdecimal() else UNKNOWN_CODE
-            self._over(RemoteError(code, unquote(headers.get("grpc-message", "")) or f"HTTP status {headers.get(':status', '')}"))
+            self._finish(RemoteError(code, unquote(headers.get("grpc-message", "")) or f"HTTP status {headers.get(':status', '')}"))
 
     def reset(self) -> None:
-        """The stream or the connection broke."""
-        self._over(ConnectionRefused() if self.stream.was_refused else ConnectionLost())
+        """Fail the call, because its stream or connection broke."""
+        self._finish(ConnectionRefused() if self.stream.was_refused else ConnectionLost())
 
     def writable(self) -> None:
         """Does nothing: requests are queued without flow control."""
 
-    def _over(self, error: EtcdError | None) -> None:
+    def _finish(self, error: EtcdError | None) -> None:
         if not self._is_over:
             self._is_over = True
             self._on_end(error)
@@ -142,70 +142,72 @@ class _Call:
 
 
 class RemoteEtcd:
-    """A client of the etcd cluster at ``endpoints``, for use in one event loop. ``context`` is for https."""
+    """A client of the etcd cluster at ``endpoints``, for use in one event loop. ``context`` is the TLS context for https endpoints."""
 
     def __init__(self, endpoints: Sequence[Endpoint], context: ssl.SSLContext | None = None) -> None:
         self.endpoints = list(endpoints)
         self.timeout = TIMEOUT_SECONDS
         self._context = context
-        self._position = 0
+        self._endpoint_index = 0
         self._current: _Connection | None = None
         self._connections: set[_Connection] = set()  # including old ones that are finishing their calls
-        self._connecting: asyncio.Task[_Connection] | None = None
+        self._connect_task: asyncio.Task[_Connection] | None = None
         self._header_blocks: dict[tuple[str, str], bytes] = {}
-        self._pinging: asyncio.Task[None] | None = None
+        self._ping_task: asyncio.Task[None] | None = None
         self._is_closed = False
 
     # -- connections
 
-    async def _connected(self) -> _Connection:
+    async def _get_connection(self) -> _Connection:
         """Return the connection, opening one if needed. Raises ConnectionRefused if no endpoint accepts it."""
         if self._current is not None and not self._current.http.is_spent:
             return self._current
         if self._current is not None:
             self._switch_from(self._current)
-        if self._connecting is None:
-            self._connecting = asyncio.get_running_loop().create_task(self._connect())
-            self._connecting.add_done_callback(self._has_connected)
-        connection = await asyncio.shield(self._connecting)
+        if self._connect_task is None:
+            self._connect_task = asyncio.get_running_loop().create_task(self._connect())
+            self._connect_task.add_done_callback(self._on_connect_done)
+        connection = await asyncio.shield(self._connect_task)
         if connection.http.is_spent:
             raise ConnectionRefused
         return connection
 
-    def _has_connected(self, task: "asyncio.Task[_Connection]") -> None:
-        self._connecting = None
+    def _on_connect_done(self, task: "asyncio.Task[_Connection]") -> None:
+        self._connect_task = None
         if not task.cancelled():
             task.exception()  # marks it as retrieved; the waiting calls raise it
 
     async def _connect(self) -> _Connection:
         loop = asyncio.get_running_loop()
         for _ in self.endpoints:
-            endpoint = self.endpoints[self._position % len(self.endpoints)]
+            endpoint = self.endpoints[self._endpoint_index % len(self.endpoints)]
             context = self._context if endpoint.is_secure else None
             try:
                 async with asyncio.timeout(CONNECT_SECONDS_MAX):
-                    _, connection = await loop.create_connection(lambda: _Connection(self._lost), endpoint.host, endpoint.port, ssl=context)
+                    _, connection = await loop.create_connection(
+                        lambda: _Connection(self._on_connection_lost), endpoint.host, endpoint.port, ssl=context
+                    )
             except (OSError, TimeoutError):
-                self._position += 1
+                self._endpoint_index += 1
                 continue
             self._current = connection
             self._connections.add(connection)
-            if self._pinging is None:
-                self._pinging = loop.create_task(self._ping())
+            if self._ping_task is None:
+                self._ping_task = loop.create_task(self._ping())
             return connection
         raise ConnectionRefused
 
-    def _lost(self, connection: _Connection) -> None:
+    def _on_connection_lost(self, connection: _Connection) -> None:
         self._connections.discard(connection)
         if self._current is connection:
             self._current = None
-            self._position += 1
+            self._endpoint_index += 1
 
     def _switch_from(self, connection: _Connection) -> None:
         """Switch to the next endpoint. Calls in flight on this connection may still finish."""
         if self._current is connection:
             self._current = None
-            self._position += 1
+            self._endpoint_index += 1
         self._close_if_idle(connection)
 
     def _close_if_idle(self, connection: _Connection) -> None:
@@ -216,10 +218,10 @@ class RemoteEtcd:
         """Close connections that do not respond to pings."""
         while not self._is_closed:
             for connection in self._connections:
-                connection.has_heard = False
+                connection.has_received = False
                 connection.http.ping()
             await asyncio.sleep(PING_SECONDS)
-            for connection in [each for each in self._connections if not each.has_heard]:
+            for connection in [each for each in self._connections if not each.has_received]:
                 connection.transport.abort()
 
     def _headers(self, method: Method, endpoint: str) -> bytes:
@@ -233,32 +235,35 @@ class RemoteEtcd:
             block = self._header_blocks[key] = hpack.encode(headers)
         return block
 
-    def _open(
+    def _start_call(
         self, connection: _Connection, method: Method, on_message: Callable[[Fields], object], on_end: Callable[..., object]
     ) -> _Call:
         call = _Call(method, on_message, on_end)
-        endpoint = self.endpoints[self._position % len(self.endpoints)]
+        endpoint = self.endpoints[self._endpoint_index % len(self.endpoints)]
         call.stream = connection.http.open(self._headers(method, f"{endpoint.host}:{endpoint.port}"), call)
         return call
 
     # -- calls
 
     async def call(self, path: str, message: Fields, *, is_repeatable: bool = False) -> Fields:
-        """Make a unary call. Raises etcd's error, or ConnectionLost or DeadlineExceeded, after which it may have taken effect."""
+        """Make a unary call and return the response. ``is_repeatable`` allows retries when a member is unavailable.
+
+        Raises etcd's error, ConnectionLost or DeadlineExceeded. After the last two, the call may still have taken effect.
+        """
         loop = asyncio.get_running_loop()
         method = BY_PATH[path]
         deadline = loop.time() + self.timeout
         data = packed(encode(method.request, message))
         while True:
             try:
-                connection = await self._connected()
+                connection = await self._get_connection()
             except ConnectionRefused:
                 if loop.time() + RETRY_SECONDS >= deadline:
                     raise
                 await asyncio.sleep(RETRY_SECONDS)
                 continue
             try:
-                return await self._ask(connection, method, data, deadline)
+                return await self._call_once(connection, method, data, deadline)
             except EtcdError as error:
                 if isinstance(error, DeadlineExceeded) or error.code == UNAVAILABLE:
                     self._switch_from(connection)
@@ -267,31 +272,31 @@ class RemoteEtcd:
                     raise
             await asyncio.sleep(RETRY_SECONDS)
 
-    async def _ask(self, connection: _Connection, method: Method, data: bytes, deadline: float) -> Fields:
+    async def _call_once(self, connection: _Connection, method: Method, data: bytes, deadline: float) -> Fields:
         loop = asyncio.get_running_loop()
-        answered: asyncio.Future[Fields] = loop.create_future()
-        found: list[Fields] = []
+        result: asyncio.Future[Fields] = loop.create_future()
+        responses: list[Fields] = []
 
         def on_end(error: EtcdError | None) -> None:
-            if answered.done():
+            if result.done():
                 return
             if error is not None:
-                answered.set_exception(error)
-            elif found:
-                answered.set_result(found[0])
+                result.set_exception(error)
+            elif responses:
+                result.set_result(responses[0])
             else:
-                answered.set_exception(ConnectionLost())
+                result.set_exception(ConnectionLost())
 
-        call = self._open(connection, method, found.append, on_end)
+        call = self._start_call(connection, method, responses.append, on_end)
         call.stream.send(data)
         call.stream.finish()
         try:
             async with asyncio.timeout_at(deadline):
-                return await answered
+                return await result
         except TimeoutError:
             raise DeadlineExceeded from None
         finally:
-            if not answered.done() or answered.cancelled():
+            if not result.done() or result.cancelled():
                 call.cancel()
             self._close_if_idle(connection)
 
@@ -303,10 +308,11 @@ class RemoteEtcd:
         next_revision = start_revision
         while not self._is_closed:
             try:
-                connection = await self._connected()
+                connection = await self._get_connection()
             except ConnectionRefused:
                 await asyncio.sleep(RETRY_SECONDS)
                 continue
+            # Resolved when the stream ends, with the compaction revision or 0.
             ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
             def on_message(message: Fields, ended: "asyncio.Future[int]" = ended) -> None:
@@ -324,25 +330,25 @@ class RemoteEtcd:
                 if not ended.done():
                     ended.set_result(0)
 
-            call = self._open(connection, BY_PATH[WATCH], on_message, on_end)
+            call = self._start_call(connection, BY_PATH[WATCH], on_message, on_end)
             request = {"create_request": {"key": b"\0", "range_end": b"\0", "start_revision": next_revision}}
             call.stream.send(packed(encode(BY_PATH[WATCH].request, request)))
             try:
-                compacted = await ended
+                compact_revision = await ended
             except asyncio.CancelledError:
                 call.cancel()
                 raise
-            if compacted:
-                return compacted
+            if compact_revision:
+                return compact_revision
             call.cancel()
             self._switch_from(connection)
             await asyncio.sleep(RETRY_SECONDS)
         return 0
 
     def close(self) -> None:
-        """Close the connection."""
+        """Close all connections."""
         self._is_closed = True
-        if self._pinging is not None:
-            self._pinging.cancel()
+        if self._ping_task is not None:
+            self._ping_task.cancel()
         for connection in list(self._connections):
             connection.transport.abort()

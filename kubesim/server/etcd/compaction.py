@@ -1,7 +1,8 @@
-"""Automatic compaction, as ``--auto-compaction-mode`` as_user for. The leader proposes it, and all members apply it.
+"""Automatic compaction, as configured by ``--auto-compaction-mode``. The leader proposes a compaction, and all members apply it.
 
-``periodic`` keeps the revisions of the retention time, and checks ten times in that time or in an hour, whichever is shorter. ``revision``
-keeps so many revisions, and checks every five minutes. Upstream: etcd ``server/etcdserver/api/v3compactor``.
+In mode ``periodic``, the retention is a duration whose revisions are kept. It is checked ten times per retention time or per hour,
+whichever is shorter. In mode ``revision``, the retention is a number of revisions, and is checked every five minutes.
+Upstream: etcd ``server/etcdserver/api/v3compactor``.
 """
 
 from collections import deque
@@ -22,8 +23,8 @@ class Compactor:
         self._context = context
         self._mode = mode
         self._retention = retention
-        self._seen: deque[tuple[int, int]] = deque()  # (time, revision)
-        self._compacted = 0
+        self._samples: deque[tuple[int, int]] = deque()  # (time, revision)
+        self._last_target = 0
         interval_ns = max(min(retention, HOUR) // CHECKS_PER_PERIOD, 1) if mode == PERIODIC else REVISION_INTERVAL_NS
         self._interval_ns = interval_ns
         context.member.after_standing(interval_ns, self._check)
@@ -36,19 +37,20 @@ class Compactor:
             target = self._periodic_target(member.clock.now_ns, revision)
         else:
             target = revision - self._retention
-        if target > max(self._compacted, 0) and target > self._context.state.store.compact_revision and member.is_leader:
-            self._compacted = target
-            compacted = self._context.propose(Call(), "compaction", {"revision": target}, as_user=False)
-            start(compacted, lambda answer, error: None)
+        if target > max(self._last_target, 0) and target > self._context.state.store.compact_revision and member.is_leader:
+            self._last_target = target
+            proposal = self._context.propose(Call(), "compaction", {"revision": target}, as_user=False)
+            start(proposal, lambda answer, error: None)
 
     def _periodic_target(self, now_ns: int, revision: int) -> int:
         """Return the revision from one retention time ago, once per period, and 0 in between."""
-        seen = self._seen
-        seen.append((now_ns, revision))
+        samples = self._samples
+        samples.append((now_ns, revision))
         period_ns = min(self._retention, HOUR)
         target = 0
-        if now_ns - seen[0][0] >= self._retention:
-            target = seen[0][1]
-            while seen and now_ns - seen[0][0] > self._retention - period_ns:
-                seen.popleft()
+        oldest_ns, oldest_revision = samples[0]
+        if now_ns - oldest_ns >= self._retention:
+            target = oldest_revision
+            while samples and now_ns - samples[0][0] > self._retention - period_ns:
+                samples.popleft()
         return target

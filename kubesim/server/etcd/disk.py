@@ -1,8 +1,8 @@
 """A member's real disk: a write-ahead log with group commit, and snapshot files.
 
-It has the interface of ``kubesim.etcd.disk.Disk``. One write at a time runs in a thread, and all that is proposed meanwhile goes into the
-next, so concurrent writers share an fsync. A new commit index alone is not written: it goes with the next write, and Raft recovers it after
-a restart.
+It has the interface of ``kubesim.etcd.disk.Disk``. Writes run in a thread, one at a time. Entries proposed meanwhile go into the next
+write, so concurrent clients share an fsync. A change of only the commit index waits for the next write, since Raft can recover that index
+after a restart.
 
 A write that fails, for lack of space or on a bad disk, is reported to ``on_trouble`` and retried from the end of the last good one. Nothing
 is acknowledged before it is durable.
@@ -25,10 +25,10 @@ from kubesim.server.etcd.files import BadDataDir, DataDir
 SEGMENT_BYTES = 64 << 20
 RETRY_SECONDS = 0.5
 CHILD_NICENESS = 10
-HANDLES_KEPT, HANDLES_MAX = 3, 1 << 20
+FIRST_CLOSED_FD, FD_MAX = 3, 1 << 20  # the snapshot child closes all file descriptors but stdin, stdout and stderr
 LOG_BYTES_MIN = 1 << 20  # a shorter log is not worth a snapshot file
 CHILD_POLL_SECONDS = 0.05
-DROPPED_MAX = 500  # entries at a time
+DROP_BATCH_ENTRIES = 500  # log entries dropped from memory per iteration of the event loop
 ENTRY_KINDS = (NORMAL, CONF_CHANGE, CONF_CHANGE_V2)
 
 Done = Callable[[], object]
@@ -38,7 +38,7 @@ class FileDisk:
     """The log and the snapshots of one member in a data directory."""
 
     def __init__(self, directory: DataDir, loop: AbstractEventLoop, wake: Done, *, is_synced: bool = True) -> None:
-        self.storage = DiskStorage()  # its snapshot has no data: one for a follower is made when it is needed
+        self.storage = DiskStorage()  # Raft's in-memory log; its snapshot has no data, which is built when a follower needs it
         self.on_trouble: Callable[[OSError | None], object] = lambda error: None  # called with None when writes succeed again
         self._directory = directory
         self._loop = loop
@@ -46,13 +46,13 @@ class FileDisk:
         self._is_synced = is_synced
         self._executor = ThreadPoolExecutor(1, "etcd-disk")
         self._log = SegmentLog(directory, is_synced)
-        self._last_index: dict[int, int] = {}  # segment -> the last entry in it
-        self._hard_state: HardState | None = None  # not written yet
+        self._last_index: dict[int, int] = {}  # segment number -> index of its last entry
+        self._pending_hard_state: HardState | None = None
         self._written_hard_state = HardState()
-        self._file_bytes = 0  # of the last snapshot file
-        self._child: tuple[int, int] | None = None  # process, and index of the snapshot it writes
+        self._snapshot_file_bytes = 0
+        self._child: tuple[int, int] | None = None  # (PID, snapshot index) of the child process that is writing a snapshot
         self._segment_bytes_max = SEGMENT_BYTES
-        self._in_trouble = False
+        self._is_failing = False
         self._is_open = True
 
     @property
@@ -67,7 +67,7 @@ class FileDisk:
     ) -> bool:
         """Append the snapshot, the entries and the hard state. Returns True if ``done()`` will be called once they are durable."""
         if hard_state is not None:
-            self._hard_state = hard_state
+            self._pending_hard_state = hard_state
             self.storage.hard_state = hard_state
         if not must_sync and snapshot is None:
             return False
@@ -79,16 +79,16 @@ class FileDisk:
                 self._fail(error, lambda: self._write_again(snapshot, entries, must_sync, done))
                 return True
         records = [_entry_record(entry) for entry in entries]
-        if self._hard_state is not None:
-            self._written_hard_state, self._hard_state = self._hard_state, None
+        if self._pending_hard_state is not None:
+            self._written_hard_state, self._pending_hard_state = self._pending_hard_state, None
             records.append(_hard_state_record(self._written_hard_state))
-        if not self._is_synced and not self._in_trouble:
+        if not self._is_synced and not self._is_failing:
             try:
                 self._log.append(records)
             except OSError as error:
                 self._fail(error, lambda: self._submit(snapshot, entries, records, done))
                 return True
-            self._wrote(snapshot, entries)
+            self._after_write(snapshot, entries)
             return False
         self._submit(snapshot, entries, records, done)
         return True
@@ -109,10 +109,10 @@ class FileDisk:
                 self._fail(error, lambda: self._submit(snapshot, entries, records, done))
                 return
             future.result()
-            if self._in_trouble:
-                self._in_trouble = False
+            if self._is_failing:
+                self._is_failing = False
                 self.on_trouble(None)
-            self._wrote(snapshot, entries)
+            self._after_write(snapshot, entries)
             done()
 
         future.add_done_callback(lambda _: self._call_soon(finished))
@@ -121,17 +121,18 @@ class FileDisk:
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(function)
 
-    def _fail(self, error: OSError, again: Done) -> None:
-        self._in_trouble = True
+    def _fail(self, error: OSError, retry_write: Done) -> None:
+        self._is_failing = True
         self.on_trouble(error)
-        self._loop.call_later(RETRY_SECONDS, lambda: self._retry(again))
+        self._loop.call_later(RETRY_SECONDS, lambda: self._retry(retry_write))
 
-    def _retry(self, again: Done) -> None:
+    def _retry(self, retry_write: Done) -> None:
         if self._is_open:
             self._wake()
-            again()
+            retry_write()
 
-    def _wrote(self, snapshot: Snapshot | None, entries: tuple[Entry, ...]) -> None:
+    def _after_write(self, snapshot: Snapshot | None, entries: tuple[Entry, ...]) -> None:
+        """Add what has become durable to the in-memory log, and start a new segment if the current one is full."""
         if entries:
             self._last_index[self._log.number] = entries[-1].index
         if snapshot is not None:
@@ -165,28 +166,28 @@ class FileDisk:
             return
         storage.snapshot_state = Snapshot(index, storage.term(index), storage.snapshot_state.conf_state)
         self._drop_entries(index - keep_count)
-        if self._child is None and self._log.total_bytes >= max(self._file_bytes, LOG_BYTES_MIN) and not self._in_trouble:
+        if self._child is None and self._log.total_bytes >= max(self._snapshot_file_bytes, LOG_BYTES_MIN) and not self._is_failing:
             self._log.total_bytes = 0
-            self._write_file(index, make)
+            self._fork_snapshot_writer(index, make)
 
     def _drop_entries(self, index: int) -> None:
-        """Drop the entries up to ``index`` from memory, a few per iteration of the event loop: ten thousand at once take 10 ms."""
+        """Drop the entries up to ``index`` from memory. It works in batches, since ten thousand at once would block for 10 ms."""
         storage = self.storage
         if index > storage.first_index:
-            storage.compact(min(index, storage.first_index + DROPPED_MAX))
+            storage.compact(min(index, storage.first_index + DROP_BATCH_ENTRIES))
             if index > storage.first_index:
                 self._call_soon(lambda: self._drop_entries(index))
 
-    def _write_file(self, index: int, make: Callable[[], Snapshot]) -> None:
+    def _fork_snapshot_writer(self, index: int, make: Callable[[], Snapshot]) -> None:
         try:
-            process = os.fork()
+            pid = os.fork()
         except OSError:
             return  # the log still has everything
-        if process == 0:
+        if pid == 0:
             status = 1
             try:
                 # If the member is killed, the child must not keep its lock, its ports or its clients' connections open.
-                os.closerange(HANDLES_KEPT, HANDLES_MAX)
+                os.closerange(FIRST_CLOSED_FD, FD_MAX)
                 if hasattr(os, "SCHED_BATCH"):  # Linux: give up the member's real-time priority, if it has one
                     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
                 os.nice(CHILD_NICENESS)
@@ -194,21 +195,22 @@ class FileDisk:
                 status = 0
             finally:
                 os._exit(status)
-        self._child = (process, index)
+        self._child = (pid, index)
         self._loop.call_later(CHILD_POLL_SECONDS, self._poll_child)
 
     def _poll_child(self) -> None:
         if self._child is None:
             return
-        process, index = self._child
-        found, status = os.waitpid(process, os.WNOHANG)
-        if not found:
+        pid, index = self._child
+        exited_pid, status = os.waitpid(pid, os.WNOHANG)
+        if not exited_pid:
             self._loop.call_later(CHILD_POLL_SECONDS, self._poll_child)
             return
         self._child = None
         if status == 0:
-            self._prune(min((number for number, last in self._last_index.items() if last > index), default=self._log.number))
-            self._file_bytes = self._directory.snapshot_bytes()
+            needed_segments = (number for number, last in self._last_index.items() if last > index)
+            self._prune(min(needed_segments, default=self._log.number))
+            self._snapshot_file_bytes = self._directory.snapshot_bytes()
 
     # -- starting and stopping
 
@@ -221,18 +223,18 @@ class FileDisk:
         """Read the snapshot and the log, cut off a torn tail, and load them into ``storage``. Raises BadDataDir for damaged data."""
         snapshots = self._read_snapshots()
         records: list[Record] = []
-        seen = -1
+        last_logged_index = -1
         for record in self._read_log():
-            if isinstance(record, wal.Record):
+            if isinstance(record, wal.Record):  # only snapshot markers are left undecoded
                 index, _ = wal.parse_snapshot(record.payload)
                 if index in snapshots:
                     records.append(snapshots[index])
-                    seen = index
+                    last_logged_index = index
             else:
                 records.append(record)
-        newest = max(snapshots, default=-1)
-        if newest > seen:
-            records.append(snapshots[newest])
+        newest_file_index = max(snapshots, default=-1)
+        if newest_file_index > last_logged_index:
+            records.append(snapshots[newest_file_index])
         try:
             recovered = replay(records)
         except AssertionError as error:
@@ -242,18 +244,19 @@ class FileDisk:
         self._written_hard_state = recovered.hard_state
         self.storage = DiskStorage()
         self.storage.start_from(recovered.snapshot._replace(data=None), recovered.entries, recovered.hard_state)
-        self._file_bytes = self._directory.snapshot_bytes()
+        self._snapshot_file_bytes = self._directory.snapshot_bytes()
         self._begin_segment([])
         return recovered
 
     def _read_snapshots(self) -> dict[int, Snapshot]:
-        found = {}
+        """Return the newest snapshot file, if there is one, keyed by its index."""
+        snapshots = {}
         for index, path in self._directory.snapshots()[-1:]:
             try:
-                found[index] = unpack(self._directory.read_snapshot(path))
+                snapshots[index] = unpack(self._directory.read_snapshot(path))
             except DecodeError as error:
                 raise BadDataDir(f"the snapshot {path} cannot be read: {error}") from None
-        return found
+        return snapshots
 
     def _read_log(self) -> Iterable[Record | wal.Record]:
         for record in self._log.replay():
@@ -272,7 +275,7 @@ class FileDisk:
         return record
 
     def crash(self, power_lost: bool = False) -> None:
-        """Stop writing: the process ends."""
+        """Close the files. The member calls this when it stops."""
         self.close()
 
     def close(self) -> None:
@@ -297,5 +300,5 @@ def _hard_state_record(state: HardState) -> wal.Record:
 
 
 def is_full(error: OSError) -> bool:
-    """Whether there is no space left."""
+    """Return whether ``error`` means that the disk or the quota is full."""
     return error.errno in (errno.ENOSPC, errno.EDQUOT)

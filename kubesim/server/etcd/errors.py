@@ -1,4 +1,4 @@
-"""Maps errors to gRPC codes and messages, and those codes to the gateway's HTTP statuses."""
+"""Maps errors to gRPC status codes and messages, and those codes to the HTTP statuses of etcd's JSON gateway."""
 
 import sys
 import traceback
@@ -9,7 +9,7 @@ from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.json_text import JsonError
 
 INVALID_ARGUMENT, DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE = 3, 4, 8, 12, 13, 14
-HTTP_STATUS = {
+HTTP_STATUS = {  # by gRPC status code
     0: 200,
     1: 499,
     2: 500,
@@ -31,7 +31,7 @@ HTTP_STATUS = {
 
 
 class Refused(EtcdError):
-    """An error of the transport, with its code and message."""
+    """An error of the server process, such as an oversized message or a timeout, with an explicit gRPC code and message."""
 
     def __init__(self, code: int, message: str) -> None:
         self.code = code

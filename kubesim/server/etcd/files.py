@@ -1,4 +1,8 @@
-"""The data directory of an etcd member: the common layout, plus ``kubesim-etcd.json`` with format, member ID and cluster ID."""
+"""The data directory of an etcd member.
+
+``Directory`` manages the lock, the log segments and the snapshots. This module adds ``kubesim-etcd.json``, which stores the format version
+and the IDs of the member and its cluster.
+"""
 
 import json
 from typing import Any
@@ -18,17 +22,17 @@ class DataDir(Directory):
         super().open()
 
     def identity(self) -> dict[str, Any] | None:
-        """Return the IDs of the member and its cluster, and ``is_first``; None for a new directory. Raises BadDataDir."""
+        """Return the values that ``identify`` stored, or None for a new directory. Raises BadDataDir."""
         path = self.path / "kubesim-etcd.json"
         if not path.exists():
             if self.segments():
                 raise BadDataDir(f"{self.path} has a log but no {path.name} that identifies its member")
             return None
         try:
-            found = json.loads(path.read_text())
-            version = int(found["format"])
-            member, cluster = int(found["member_id"], 16), int(found["cluster_id"], 16)
-            is_first = bool(found["is_first"])
+            fields = json.loads(path.read_text())
+            version = int(fields["format"])
+            member, cluster = int(fields["member_id"], 16), int(fields["cluster_id"], 16)
+            is_first = bool(fields["is_first"])
         except (OSError, ValueError, KeyError, TypeError):
             raise BadDataDir(f"{path} is damaged") from None
         if version > FORMAT:
@@ -36,7 +40,7 @@ class DataDir(Directory):
         return {"member_id": member, "cluster_id": cluster, "is_first": is_first}
 
     def identify(self, member_id: int, cluster_id: int, is_first: bool) -> None:
-        """Store the IDs, unless they are stored. ``is_first``: the member is one of the cluster's initial members."""
+        """Store the IDs, unless the file exists. ``is_first`` says whether the member is one of the cluster's initial members."""
         if (self.path / "kubesim-etcd.json").exists():
             return
         text = json.dumps({"format": FORMAT, "member_id": f"{member_id:x}", "cluster_id": f"{cluster_id:x}", "is_first": is_first})

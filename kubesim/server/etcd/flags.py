@@ -23,7 +23,7 @@ if TYPE_CHECKING:  # --help should not import the member
 CLIENT_URL = "http://localhost:2379"
 PEER_URL = "http://localhost:2380"
 ELECTION_MS_MAX = 50_000
-APPLY_BYTES = 4096  # the member's estimate of a request's size may exceed its encoding by so much
+SIZE_ESTIMATE_SLACK_BYTES = 4096  # the member's estimate of a request's size may exceed its encoding by so much
 SNAPSHOT_TIMEOUT_NS = 60 * SECOND  # a snapshot of a million keys takes 10 s on an idle machine
 PERIODIC, REVISION = "periodic", "revision"
 
@@ -34,7 +34,7 @@ class BadFlags(Exception):
 
 @dataclass(slots=True)
 class Tls:
-    """Certificates of one kind of listener."""
+    """The TLS flags for either client or peer connections."""
 
     cert_file: str = ""
     key_file: str = ""
@@ -82,7 +82,7 @@ class Flags:
     client_tls: Tls = field(default_factory=Tls)
     peer_tls: Tls = field(default_factory=Tls)
 
-    # -- checked
+    # -- validation, and values derived from the flags
 
     @property
     def directory(self) -> Path:
@@ -92,10 +92,10 @@ class Flags:
     def check(self) -> None:
         """Validate the flags. Raises BadFlags."""
         for name in ("listen_client_urls", "listen_peer_urls", "initial_advertise_peer_urls", "advertise_client_urls"):
-            if getattr(self, name) or name != "advertise_client_urls":
-                found = urls(getattr(self, name), name.replace("_", "-"))
+            if getattr(self, name) or name != "advertise_client_urls":  # only this flag may be empty
+                parsed = urls(getattr(self, name), name.replace("_", "-"))
                 if name.startswith("listen_"):
-                    _check_bound(found, name.replace("_", "-"))
+                    _check_listen_hosts(parsed, name.replace("_", "-"))
         if not self.name:
             raise BadFlags("--name is empty; expected a unique member name")
         if self.initial_cluster_state not in ("new", "existing"):
@@ -106,7 +106,7 @@ class Flags:
         self.client_tls.check("")
         self.peer_tls.check("peer-")
         self.compaction()
-        _duration(self.watch_progress_notify_interval, "watch-progress-notify-interval")
+        _parse_duration_flag(self.watch_progress_notify_interval, "watch-progress-notify-interval")
         self.members()
 
     def _check_numbers(self) -> None:
@@ -123,26 +123,26 @@ class Flags:
 
     def members(self) -> dict[str, tuple[str, ...]]:
         """Return the initial members: name -> peer URLs. Raises BadFlags unless this member is among them with its advertised URLs."""
-        own = urls(self.initial_advertise_peer_urls, "initial-advertise-peer-urls")
+        advertised_urls = urls(self.initial_advertise_peer_urls, "initial-advertise-peer-urls")
         if not self.initial_cluster:
-            return {self.name: own}
-        found: dict[str, list[str]] = {}
-        for part in self.initial_cluster.split(","):
-            name, equals, url = part.strip().partition("=")
+            return {self.name: advertised_urls}
+        urls_by_name: dict[str, list[str]] = {}
+        for entry in self.initial_cluster.split(","):
+            name, equals, url = entry.strip().partition("=")
             if not equals or not name:
-                raise BadFlags(f"--initial-cluster has {part!r}; expected name=URL")
-            found.setdefault(name, []).extend(urls(url, "initial-cluster"))
-        if self.name not in found:
-            raise BadFlags(f"--initial-cluster does not name this member, {self.name!r}; it names {', '.join(found)}")
-        if tuple(sorted(found[self.name])) != own:
+                raise BadFlags(f"--initial-cluster has {entry!r}; expected name=URL")
+            urls_by_name.setdefault(name, []).extend(urls(url, "initial-cluster"))
+        if self.name not in urls_by_name:
+            raise BadFlags(f"--initial-cluster does not name this member, {self.name!r}; it names {', '.join(urls_by_name)}")
+        if tuple(sorted(urls_by_name[self.name])) != advertised_urls:
             raise BadFlags(
-                f"--initial-cluster says that {self.name} is at {','.join(sorted(found[self.name]))}, "
-                f"--initial-advertise-peer-urls says {','.join(own)}"
+                f"--initial-cluster says that {self.name} is at {','.join(sorted(urls_by_name[self.name]))}, "
+                f"--initial-advertise-peer-urls says {','.join(advertised_urls)}"
             )
-        hosts = [tuple(sorted(addresses)) for addresses in found.values()]
-        if len(set(hosts)) < len(hosts):
+        url_sets = [tuple(sorted(addresses)) for addresses in urls_by_name.values()]
+        if len(set(url_sets)) < len(url_sets):
             raise BadFlags("--initial-cluster has two members at the same address")
-        return {name: tuple(sorted(addresses)) for name, addresses in found.items()}
+        return {name: tuple(sorted(addresses)) for name, addresses in urls_by_name.items()}
 
     def advertised_client_urls(self) -> tuple[str, ...]:
         """Return the URLs at which clients reach this member."""
@@ -155,7 +155,7 @@ class Flags:
             if not text.isascii() or not text.isdigit():
                 raise BadFlags(f"--auto-compaction-retention is {text!r}; expected a number of revisions")
             return (REVISION, int(text)) if int(text) else None
-        duration_ns = int(text) * HOUR if text.isascii() and text.isdigit() else _duration(text, "auto-compaction-retention")
+        duration_ns = int(text) * HOUR if text.isascii() and text.isdigit() else _parse_duration_flag(text, "auto-compaction-retention")
         return (PERIODIC, duration_ns) if duration_ns else None
 
     def api_settings(self) -> "ApiSettings":
@@ -166,7 +166,7 @@ class Flags:
             operations_max=self.max_txn_ops,
             request_bytes_max=self.max_request_bytes,
             quota_bytes=max(self.quota_backend_bytes or QUOTA_BYTES, 0),
-            progress_ns=max(_duration(self.watch_progress_notify_interval, "watch-progress-notify-interval"), 100 * MILLISECOND),
+            progress_ns=max(_parse_duration_flag(self.watch_progress_notify_interval, "watch-progress-notify-interval"), 100 * MILLISECOND),
             password_cost=self.bcrypt_cost,
             token_ttl_ns=self.auth_token_ttl * SECOND,
         )
@@ -179,7 +179,7 @@ class Flags:
             heartbeat_ns=self.heartbeat_interval * MILLISECOND,
             election_ticks=max(self.election_timeout // self.heartbeat_interval, 1),
             snapshot_count=self.snapshot_count,
-            request_bytes_max=self.max_request_bytes + APPLY_BYTES,
+            request_bytes_max=self.max_request_bytes + SIZE_ESTIMATE_SLACK_BYTES,
             snapshot_timeout_ns=SNAPSHOT_TIMEOUT_NS,
         )
 
@@ -187,18 +187,18 @@ class Flags:
 def urls(text: str, flag: str) -> tuple[str, ...]:
     """Parse a comma-separated list of URLs, and sort it. Raises BadFlags."""
     try:
-        found = tuple(sorted(check_url(url.strip()) for url in text.split(",")))
+        parsed = tuple(sorted(check_url(url.strip()) for url in text.split(",")))
     except ValueError as error:
         raise BadFlags(f"--{flag}: {error}") from None
-    unserved = _first(url for url in found if url.startswith("unix"))
+    unserved = next((url for url in parsed if url.startswith("unix")), "")
     if unserved:
         raise BadFlags(f"--{flag}: {unserved!r} is a unix socket, which kubesim does not serve; expected http or https")
-    return found
+    return parsed
 
 
-def _check_bound(found: Iterable[str], flag: str) -> None:
+def _check_listen_hosts(parsed: Iterable[str], flag: str) -> None:
     """Raise BadFlags for a host name in a URL to listen on, since the address that it resolves to may change."""
-    for url in found:
+    for url in parsed:
         host = urlsplit(url).hostname or ""
         try:
             if host != "localhost":
@@ -207,11 +207,7 @@ def _check_bound(found: Iterable[str], flag: str) -> None:
             raise BadFlags(f"--{flag}: the host of {url!r} is {host!r}; expected an IP address to listen on, or localhost") from None
 
 
-def _first(found: Iterable[str]) -> str:
-    return next(iter(found), "")
-
-
-def _duration(text: str, flag: str) -> int:
+def _parse_duration_flag(text: str, flag: str) -> int:
     try:
         return parse_duration(text)
     except ValueError:

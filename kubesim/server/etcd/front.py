@@ -1,4 +1,7 @@
-"""Client connections. One port serves gRPC over HTTP/2, and the gateway over HTTP/1.1 or a WebSocket; the first bytes decide which."""
+"""The front end of an etcd member, which accepts client connections and buffers their output.
+
+One port serves both gRPC over HTTP/2 and the JSON gateway over HTTP/1.1 or a WebSocket. The first bytes of a connection decide which.
+"""
 
 import asyncio
 import socket
@@ -16,19 +19,19 @@ WRITE_BYTES_HIGH = 1 << 20
 
 
 class Clock(Protocol):
-    """Runs the member's kernel: ``drive.guest.Guest``, or a simulation. It calls ``flush`` after each batch of input."""
+    """The driver that runs the member's timers, in real or simulated time. It calls the ``flush`` callbacks after each batch of input."""
 
     flush: list[Callable[[], object]]
 
     def wake(self) -> None:
-        """Bring the member up to date, before it gets input."""
+        """Bring the member's time up to date. Call this before passing it input."""
 
     def soon(self) -> None:
-        """End the present batch of input soon."""
+        """Schedule the ``flush`` callbacks to run soon."""
 
 
 class Front:
-    """What all connections share: the member's API, the clock to wake, and the connections themselves."""
+    """The client connections of one member, and what they share: the state of its API (``context``) and its clock."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: Clock) -> None:
         self.loop = loop
@@ -67,8 +70,8 @@ class ClientConnection(asyncio.Protocol):
     def __init__(self, front: Front) -> None:
         self.front = front
         self._transport: asyncio.Transport
-        self._common_name = ""
-        self._buffer = b""
+        self._common_name = ""  # from the client's certificate
+        self._buffer = b""  # the first bytes, until they show which protocol the client speaks
         self._out: list[bytes] = []
         self._is_paused = False  # the send buffer is full
         self._http2: http2.Connection | None = None
@@ -77,13 +80,13 @@ class ClientConnection(asyncio.Protocol):
     # -- asyncio's side
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Set the connection up."""
+        """Configure the socket, read the client certificate's common name, and register the connection."""
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
         transport.set_write_buffer_limits(high=WRITE_BYTES_HIGH)
-        found = transport.get_extra_info("socket")
-        if found is not None and found.family in (socket.AF_INET, socket.AF_INET6):
-            found.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        raw_socket = transport.get_extra_info("socket")
+        if raw_socket is not None and raw_socket.family in (socket.AF_INET, socket.AF_INET6):
+            raw_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         certificate = transport.get_extra_info("peercert") or {}
         for part in certificate.get("subject", ()):
             for name, value in part:
@@ -101,7 +104,7 @@ class ClientConnection(asyncio.Protocol):
             self._http1.lost()
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes. An unexpected exception closes only this connection; a failed assertion ends the process."""
+        """Process bytes. An unexpected exception closes only this connection; a failed assertion ends the process."""
         self.front.wake()
         try:
             if self._http2 is not None:
@@ -159,7 +162,7 @@ class ClientConnection(asyncio.Protocol):
         self._out.append(data)
 
     def flush(self) -> None:
-        """Hand what is to be sent to the socket."""
+        """Write the buffered output to the socket."""
         out, self._out = self._out, []
         if out and not self._transport.is_closing():
             self._transport.write(out[0] if len(out) == 1 else b"".join(out))
@@ -167,10 +170,13 @@ class ClientConnection(asyncio.Protocol):
     def pause_reading(self, is_paused: bool) -> None:
         """Stop or resume reading from the client."""
         if not self._transport.is_closing():
-            (self._transport.pause_reading if is_paused else self._transport.resume_reading)()
+            if is_paused:
+                self._transport.pause_reading()
+            else:
+                self._transport.resume_reading()
 
     def close(self) -> None:
-        """End the connection when all is sent."""
+        """Send the buffered output and close the connection."""
         if self._http2 is not None:
             self._http2.go_away()
         self.flush()

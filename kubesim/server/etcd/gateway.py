@@ -1,5 +1,7 @@
-"""The JSON gateway: calls of the API under /v3/ over HTTP/1.1, streams as lines or over a WebSocket.
+"""etcd's JSON gateway, which offers the gRPC API under /v3/ over HTTP/1.1. Streams are sent as lines of JSON or over a WebSocket.
 
+``http1`` creates a ``UnaryCall`` or a ``StreamingCall`` for each request. Both decode requests for an ``Exchange``, the
+transport-independent side of a call, which calls back ``send``, ``end`` and ``is_full``.
 Upstream: grpc-gateway v2 and grpc-websocket-proxy as etcd sets them up.
 """
 
@@ -32,14 +34,14 @@ def call_of(headers: dict[str, str]) -> Call:
     return Call(None if token is None else token.removeprefix("Bearer "), headers.get("grpc-metadata-hasleader") == "true")
 
 
-class Plain:
-    """A unary call."""
+class UnaryCall:
+    """A call with one request and one response. It calls ``respond(status, body)`` once."""
 
-    def __init__(self, context: Context, method: Method, headers: dict[str, str], answer: Callable[[int, bytes], object]) -> None:
+    def __init__(self, context: Context, method: Method, headers: dict[str, str], respond: Callable[[int, bytes], object]) -> None:
         self._context = context
         self._method = method
         self._headers = headers
-        self._answer = answer
+        self._respond = respond
         self._message: Fields = {}
         self._exchange: Exchange | None = None
         self._is_over = False
@@ -67,12 +69,12 @@ class Plain:
             return
         self._is_over = True
         if error is None:
-            self._answer(200, to_json(self._method.response, self._message))
+            self._respond(200, to_json(self._method.response, self._message))
         else:
-            self._answer(*error_body(error))
+            self._respond(*error_body(error))
 
     def is_full(self) -> bool:
-        """Never, since there is only one response."""
+        """Return False: a single response needs no flow control."""
         return False
 
     def close(self) -> None:
@@ -82,10 +84,10 @@ class Plain:
             self._exchange.close()
 
 
-class Lines:
-    """A streaming call. The requests are concatenated JSON objects, and each response is a line.
+class StreamingCall:
+    """A call with a stream of responses. The requests are concatenated JSON objects, and each response is a line.
 
-    It calls ``write(status, line)``, of which only the first status counts, and at the end ``finish()``.
+    It calls ``write(status, line)`` for each response, and ``finish()`` at the end. Only the first status becomes the HTTP status.
     """
 
     def __init__(
@@ -105,7 +107,7 @@ class Lines:
         self._write = write
         self._finish = finish
         self.is_full = is_full
-        self._text = ""
+        self._unparsed = ""
         self._exchange: Exchange | None = None
         self._is_over = False
 
@@ -119,13 +121,13 @@ class Lines:
         except Exception as error:
             self.end(error)
 
-    def take(self, data: bytes) -> None:
-        """Take bytes of the requests."""
-        text = self._text + data.decode("utf-8", "replace")
-        taken = 0
+    def receive_bytes(self, data: bytes) -> None:
+        """Pass on each request that these bytes complete, and keep the rest for later."""
+        text = self._unparsed + data.decode("utf-8", "replace")
+        consumed = 0
         try:
             for message, end in concatenated(self._method.request, text):
-                taken = end
+                consumed = end
                 size, size_max = len(encode(self._method.request, message)), self._context.settings.message_bytes_max
                 if size > size_max:
                     raise too_large(size, size_max)
@@ -133,17 +135,17 @@ class Lines:
                     self._exchange.receive(message)
         except Exception as error:
             self.end(error)
-        self._text = text[taken:]
+        self._unparsed = text[consumed:]
 
     def half_close(self) -> None:
         """The client has sent its last request."""
-        if self._text.strip():
+        if self._unparsed.strip():
             self.end(JsonError("proto: syntax error: unexpected end of the request"))
         elif self._exchange is not None:
             self._exchange.half_close()
 
     def resume(self) -> None:
-        """Continue sending."""
+        """Continue sending responses, now that the send buffer has space."""
         if self._exchange is not None:
             self._exchange.resume()
 

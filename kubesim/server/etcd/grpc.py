@@ -1,4 +1,4 @@
-"""gRPC over HTTP/2: calls of the API as streams. The status of a call is in its trailers.
+"""Serves etcd's API as gRPC. Each call is one HTTP/2 stream, and its status is sent in the trailers.
 
 Upstream: the gRPC HTTP/2 protocol (PROTOCOL-HTTP2.md).
 """
@@ -45,9 +45,12 @@ def timeout_ns_of(text: str) -> int:
 
 
 class GrpcCall:
-    """One gRPC call on an HTTP/2 stream. It splits the bytes into messages, and is the ``Sink`` of its exchange."""
+    """Connects an HTTP/2 stream to an ``Exchange``, the transport-independent side of a call.
 
-    __slots__ = ("_context", "_exchange", "_has_answered", "_is_over", "_messages", "_method", "_monitor", "_stream", "_timer")
+    It decodes the stream's bytes into request messages for the exchange, and encodes the responses that the exchange sends.
+    """
+
+    __slots__ = ("_context", "_exchange", "_has_sent_headers", "_is_over", "_messages", "_method", "_monitor", "_stream", "_timer")
 
     def __init__(self, context: Context, monitor: LeaderMonitor, method: Method, call: Call, stream: Stream) -> None:
         self._context = context
@@ -55,7 +58,7 @@ class GrpcCall:
         self._method = method
         self._stream = stream
         self._messages = Messages(context.settings.message_bytes_max)
-        self._has_answered = False
+        self._has_sent_headers = False
         self._is_over = False
         timeout = stream.headers.get("grpc-timeout")
         timeout_ns = timeout_ns_of(timeout) if timeout else 0
@@ -65,32 +68,32 @@ class GrpcCall:
         if call.needs_leader and method.has_response_stream:
             monitor.add(self)
 
-    # -- the stream's side
+    # -- called by the HTTP/2 stream
 
     def data(self, data: bytes) -> None:
-        """Take bytes of the request."""
+        """Pass on each request message that these bytes complete."""
         try:
             for is_compressed, message in self._messages.take(data):
-                self._take(message, is_compressed)
+                self._receive_message(message, is_compressed)
         except TooLarge as error:
             self.end(too_large(error.size, self._messages.bytes_max))
 
-    def _take(self, data: bytes, is_compressed: int) -> None:
+    def _receive_message(self, data: bytes, is_compressed: int) -> None:
         if self._exchange is None:
             return  # an earlier message has ended the call
         try:
             if is_compressed:
-                data = self._decompressed(data)
+                data = self._decompress(data)
             self._exchange.receive(decode(self._method.request, data))
         except (DecodeError, Refused) as error:
             self.end(error)
 
-    def _decompressed(self, data: bytes) -> bytes:
+    def _decompress(self, data: bytes) -> bytes:
         if self._stream.headers.get("grpc-encoding") != "gzip":
             raise Refused(UNIMPLEMENTED, "grpc: Decompressor is not installed for grpc-encoding")
         size_max = self._context.settings.message_bytes_max
         try:
-            unpacked = zlib.decompressobj(31).decompress(data, size_max + 1)
+            unpacked = zlib.decompressobj(31).decompress(data, size_max + 1)  # wbits=31 selects the gzip format
         except zlib.error as error:
             raise DecodeError(str(error)) from None
         if len(unpacked) > size_max:
@@ -107,11 +110,11 @@ class GrpcCall:
         self._close()
 
     def writable(self) -> None:
-        """Continue sending."""
+        """Continue sending responses, now that the send buffer has space."""
         if not self._is_over and self._exchange is not None:
             self._exchange.resume()
 
-    # -- the exchange's side
+    # -- called by the exchange
 
     def send(self, message: Fields) -> None:
         """Send a response."""
@@ -120,8 +123,8 @@ class GrpcCall:
             self._is_over = True
             self._stream.answer(HEADERS, data, TRAILERS_OK)
             return
-        if not self._has_answered:
-            self._has_answered = True
+        if not self._has_sent_headers:
+            self._has_sent_headers = True
             self._stream.send_headers(HEADERS)
         self._stream.send(data)
 
@@ -130,10 +133,10 @@ class GrpcCall:
         if not self._is_over:
             self._is_over = True
             if error is None:
-                block = TRAILERS_OK if self._has_answered else HEADERS + TRAILERS_OK
+                block = TRAILERS_OK if self._has_sent_headers else HEADERS + TRAILERS_OK
             else:
                 block = hpack.encode(trailers_of(error))
-                block = block if self._has_answered else HEADERS + block
+                block = block if self._has_sent_headers else HEADERS + block
             self._stream.end(block)
         self._close()
 
@@ -156,14 +159,14 @@ class GrpcCall:
             exchange.close()
 
 
-class Refusal:
+class RefusedStream:
     """The handler of a stream that was refused at once; it ignores the rest of the request."""
 
     def __init__(self) -> None:
-        self.data = self.reset = self.end_of_request = self.writable = _nothing
+        self.data = self.reset = self.end_of_request = self.writable = _ignore
 
 
-def _nothing(*_: Any) -> None:
+def _ignore(*_: Any) -> None:
     return None
 
 
@@ -174,12 +177,14 @@ def open_stream(context: Context, monitor: LeaderMonitor, common_name: str, stre
     try:
         if not headers.get("content-type", "").startswith("application/grpc"):
             stream.end(hpack.encode([(":status", "415")]))
-            return Refusal()
+            return RefusedStream()
         if method is None:
             service, _, name = headers.get(":path", "").strip("/").partition("/")
-            known = any(path.startswith(f"/{service}/") for path in BY_PATH)
-            raise Refused(UNIMPLEMENTED, f"unknown method {name} for service {service}" if known else f"unknown service {service}")
+            is_known_service = any(path.startswith(f"/{service}/") for path in BY_PATH)
+            raise Refused(
+                UNIMPLEMENTED, f"unknown method {name} for service {service}" if is_known_service else f"unknown service {service}"
+            )
         return GrpcCall(context, monitor, method, call_of(headers, common_name), stream)
     except Exception as error:
         stream.end(HEADERS + hpack.encode(trailers_of(error)))
-        return Refusal()
+        return RefusedStream()

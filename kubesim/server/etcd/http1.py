@@ -1,4 +1,7 @@
-"""HTTP/1.1 (h11) and WebSockets (wsproto) on a client connection: the JSON gateway and the health pages."""
+"""Serves HTTP/1.1 (with h11) and WebSockets (with wsproto) on a client connection of an etcd member.
+
+Requests are routed to the JSON API in ``gateway``, or to the health, version and metrics endpoints in ``pages``.
+"""
 
 from collections.abc import Callable
 from http.client import responses
@@ -20,7 +23,7 @@ from kubesim.server.etcd import gateway, pages
 
 HEAD_BYTES_MAX = 64 << 10
 BODY_BYTES_MAX = 64 << 20
-AHEAD_BYTES_MAX = 1 << 20  # of pipelined requests, before the connection stops reading
+AHEAD_BYTES_MAX = 1 << 20  # the connection stops reading when more than this is waiting behind the current request
 CLOSE_NORMAL, CLOSE_TOO_LARGE = 1000, 1009
 
 
@@ -49,8 +52,8 @@ class Http1:
         self._monitor = monitor
         self._soon = soon
         self._http = h11.Connection(h11.SERVER, HEAD_BYTES_MAX)
-        self._socket: WebSocket | None = None
-        self._call: gateway.Plain | gateway.Lines | None = None
+        self._websocket: WebSocket | None = None
+        self._call: gateway.UnaryCall | gateway.StreamingCall | None = None
         self._verb = b""
         self._url = urlsplit("")
         self._headers: dict[str, str] = {}
@@ -59,48 +62,48 @@ class Http1:
         self._is_closed = False
 
     def receive(self, data: bytes) -> None:
-        """Take bytes."""
-        if self._socket is not None:
-            self._take_frames(self._socket, data)
+        """Process bytes from the client. With no bytes, continue with pipelined requests that are already buffered."""
+        if self._websocket is not None:
+            self._receive_frames(self._websocket, data)
             return
         if data:
             self._http.receive_data(data)
         try:
-            self._take_events()
+            self._handle_events()
         except h11.RemoteProtocolError as error:
             if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
                 self._respond(error.error_status_hint, orjson.dumps({"code": 3, "message": str(error), "details": []}))
             self._close()
 
     def lost(self) -> None:
-        """Drop the current call."""
+        """Drop the current call, because the connection is gone."""
         self._is_closed = True
         if self._call is not None:
             self._call.close()
 
     def writable(self) -> None:
         """Resume a streamed response."""
-        if isinstance(self._call, gateway.Lines):
+        if isinstance(self._call, gateway.StreamingCall):
             self._call.resume()
 
     def _close(self) -> None:
         self.lost()
         self._transport.close()
 
-    def _take_events(self) -> None:
-        while self._socket is None and not self._is_closed:
+    def _handle_events(self) -> None:
+        while self._websocket is None and not self._is_closed:
             event = self._http.next_event()
             if isinstance(event, h11.Request):
-                self._begin(event)
+                self._begin_request(event)
             elif isinstance(event, h11.Data):
-                self._take_body(bytes(event.data))
+                self._receive_body(bytes(event.data))
             elif isinstance(event, h11.EndOfMessage):
                 self._end_body()
             else:
                 self._transport.pause_reading(event is h11.PAUSED and len(self._http.trailing_data[0]) > AHEAD_BYTES_MAX)
                 return
 
-    def _begin(self, request: h11.Request) -> None:
+    def _begin_request(self, request: h11.Request) -> None:
         self._verb, self._body, self._body_bytes = request.method, bytearray(), 0
         headers = self._headers = {name.decode(): value.decode("latin-1") for name, value in request.headers}
         try:
@@ -116,19 +119,19 @@ class Http1:
         if method is not None and headers.get("upgrade", "").lower() == "websocket":
             self._upgrade(method)
         elif method is not None and self._verb == b"POST" and method.has_response_stream:
-            self._stream(method, lambda status, line: self._send_part(status, line + b"\n"), self._finish)
+            self._start_streaming_call(method, lambda status, line: self._send_part(status, line + b"\n"), self._finish)
 
-    def _take_body(self, data: bytes) -> None:
+    def _receive_body(self, data: bytes) -> None:
         self._body_bytes += len(data)
         _check_size(self._body_bytes)
-        if isinstance(self._call, gateway.Lines):
-            self._call.take(data)
+        if isinstance(self._call, gateway.StreamingCall):
+            self._call.receive_bytes(data)
         else:
             self._body += data
 
     def _end_body(self) -> None:
         path = self._url.path
-        if isinstance(self._call, gateway.Lines):
+        if isinstance(self._call, gateway.StreamingCall):
             self._call.half_close()
         elif path in pages.PAGES and self._verb in (b"GET", b"HEAD"):
             pages.PAGES[path](self._context, self._url.query, self._respond)
@@ -137,11 +140,11 @@ class Http1:
         elif self._verb != b"POST":
             self._respond(501, gateway.NOT_ALLOWED)
         else:
-            self._call = gateway.Plain(self._context, BY_GATEWAY_PATH[path], self._headers, self._respond)
+            self._call = gateway.UnaryCall(self._context, BY_GATEWAY_PATH[path], self._headers, self._respond)
             self._call.start(bytes(self._body))
 
-    def _stream(self, method: Method, write: Callable[[int, bytes], object], finish: Callable[[], object]) -> None:
-        self._call = gateway.Lines(self._context, self._monitor, method, self._headers, write, finish, self._transport.is_full)
+    def _start_streaming_call(self, method: Method, write: Callable[[int, bytes], object], finish: Callable[[], object]) -> None:
+        self._call = gateway.StreamingCall(self._context, self._monitor, method, self._headers, write, finish, self._transport.is_full)
         self._call.start()
 
     def _send(self, event: h11.Event) -> None:
@@ -149,6 +152,7 @@ class Http1:
             self._transport.write(self._http.send(event) or b"")
 
     def _send_part(self, status: int, data: bytes, headers: list[tuple[str, str]] | None = None) -> None:
+        """Send a piece of the response body, preceded by the status line and the headers if those are not sent yet."""
         if self._http.our_state is not h11.SEND_BODY:
             self._send(
                 h11.Response(status_code=status, reason=responses.get(status, ""), headers=headers or [("Content-Type", pages.JSON)])
@@ -178,34 +182,34 @@ class Http1:
         if self._headers.get("sec-websocket-protocol", "").startswith("Bearer"):
             headers.append(("Sec-WebSocket-Protocol", "Bearer"))
         self._send(h11.InformationalResponse(status_code=101, reason=responses[101], headers=headers))
-        socket = self._socket = WebSocket(ConnectionType.SERVER)
+        websocket = self._websocket = WebSocket(ConnectionType.SERVER)
 
         def write(status: int, line: bytes) -> None:
-            self._transport.write(socket.send(events.TextMessage(line.decode(errors="replace"))))
+            self._transport.write(websocket.send(events.TextMessage(line.decode(errors="replace"))))
 
-        self._stream(method, write, lambda: self._close_socket(socket, CLOSE_NORMAL))
-        self._take_frames(socket, self._http.trailing_data[0])
+        self._start_streaming_call(method, write, lambda: self._close_websocket(websocket, CLOSE_NORMAL))
+        self._receive_frames(websocket, self._http.trailing_data[0])
 
-    def _take_frames(self, socket: WebSocket, data: bytes) -> None:
-        socket.receive_data(data)
-        for event in socket.events():
+    def _receive_frames(self, websocket: WebSocket, data: bytes) -> None:
+        websocket.receive_data(data)
+        for event in websocket.events():
             if self._is_closed:
                 return
             if isinstance(event, events.Ping):
-                self._transport.write(socket.send(event.response()))
+                self._transport.write(websocket.send(event.response()))
             elif isinstance(event, events.CloseConnection):
-                self._close_socket(socket, event.code)
+                self._close_websocket(websocket, event.code)
             elif isinstance(event, events.Message):
                 self._body += event.data.encode() if isinstance(event.data, str) else event.data
                 if len(self._body) > BODY_BYTES_MAX:
-                    self._close_socket(socket, CLOSE_TOO_LARGE)
-                elif event.message_finished and isinstance(self._call, gateway.Lines):
-                    self._call.take(bytes(self._body))
+                    self._close_websocket(websocket, CLOSE_TOO_LARGE)
+                elif event.message_finished and isinstance(self._call, gateway.StreamingCall):
+                    self._call.receive_bytes(bytes(self._body))
                     self._body.clear()
 
-    def _close_socket(self, socket: WebSocket, code: int) -> None:
-        if socket.state in (ConnectionState.OPEN, ConnectionState.REMOTE_CLOSING):
-            self._transport.write(socket.send(events.CloseConnection(code)))
+    def _close_websocket(self, websocket: WebSocket, code: int) -> None:
+        if websocket.state in (ConnectionState.OPEN, ConnectionState.REMOTE_CLOSING):
+            self._transport.write(websocket.send(events.CloseConnection(code)))
         self._close()
 
 

@@ -10,25 +10,25 @@ from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Context
 from kubesim.etcd.raft import NONE
 
-Answer = Callable[[int, bytes, str], object]
+Respond = Callable[[int, bytes, str], object]  # called with the status, the body and the content type
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"
 METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
-def version(context: Context, query: str, answer: Answer) -> None:
-    """Answer with the versions of the server, the cluster and the storage."""
+def version(context: Context, query: str, respond: Respond) -> None:
+    """Respond with the versions of the server, the cluster and the storage."""
     body = {"etcdserver": VERSION, "etcdcluster": f"{CLUSTER_VERSION}.0", "storage": context.storage_version}
-    answer(200, orjson.dumps(body), JSON)
+    respond(200, orjson.dumps(body), JSON)
 
 
-def health(context: Context, query: str, answer: Answer) -> None:
-    """Answer whether the member can serve: no alarm, a leader, a linearizable read."""
+def health(context: Context, query: str, respond: Respond) -> None:
+    """Report whether the member is healthy: it has no alarm, knows a leader, and can complete a linearizable read."""
     options = parse_qs(query)
     excluded = options.get("exclude", [])
 
     def report(reason: str) -> None:
         body = orjson.dumps({"health": "false" if reason else "true", "reason": reason})
-        answer(503 if reason else 200, body, JSON)
+        respond(503 if reason else 200, body, JSON)
 
     for kind, _ in context.state.alarms.listed():
         if kind not in excluded:
@@ -46,35 +46,36 @@ def health(context: Context, query: str, answer: Answer) -> None:
     start(context.read_barrier(), lambda _, error: report(f"QGET ERROR:{error}" if error is not None else ""))
 
 
-def livez(context: Context, query: str, answer: Answer) -> None:
+def livez(context: Context, query: str, respond: Respond) -> None:
     """Report that the process is alive."""
-    _checks(query, answer, [("serializable_read", "")])
+    _respond_with_checks(query, respond, [("serializable_read", "")])
 
 
-def readyz(context: Context, query: str, answer: Answer) -> None:
-    """Answer whether the member may be sent requests."""
+def readyz(context: Context, query: str, respond: Respond) -> None:
+    """Report whether the member is ready for requests."""
     corrupt = any(kind == "CORRUPT" for kind, _ in context.state.alarms.listed())
     checks = [("data_corruption", "alarm activated: CORRUPT" if corrupt else ""), ("serializable_read", "")]
 
     def report(error: Exception | None) -> None:
-        _checks(query, answer, [*checks, ("linearizable_read", str(error) if error is not None else "")])
+        _respond_with_checks(query, respond, [*checks, ("linearizable_read", str(error) if error is not None else "")])
 
     if context.member.node.raft.learner or corrupt:
-        _checks(query, answer, checks)
+        _respond_with_checks(query, respond, checks)
     else:
         start(context.read_barrier(), lambda _, error: report(error))
 
 
-def _checks(query: str, answer: Answer, checks: list[tuple[str, str]]) -> None:
+def _respond_with_checks(query: str, respond: Respond, checks: list[tuple[str, str]]) -> None:
+    """Respond with the results of ``checks``, each a pair of its name and the reason for its failure ("" if it passed)."""
     failed = any(reason for _, reason in checks)
     if not failed and "verbose" not in parse_qs(query, keep_blank_values=True):
-        answer(200, b"ok\n", TEXT)
+        respond(200, b"ok\n", TEXT)
         return
     lines = [f"[-]{name} failed: {reason}" if reason else f"[+]{name} ok" for name, reason in checks]
-    answer(503 if failed else 200, ("\n".join(lines) + ("\nnot ok\n" if failed else "\nok\n")).encode(), TEXT)
+    respond(503 if failed else 200, ("\n".join(lines) + ("\nnot ok\n" if failed else "\nok\n")).encode(), TEXT)
 
 
-def metrics(context: Context, query: str, answer: Answer) -> None:
+def metrics(context: Context, query: str, respond: Respond) -> None:
     """Report the metrics, under etcd's names."""
     member, state = context.member, context.state
     raft, store = member.node.raft, state.store
@@ -98,10 +99,10 @@ def metrics(context: Context, query: str, answer: Answer) -> None:
     for name, kind, description, value in rows:
         (Gauge if kind == "gauge" else Counter)(name, description, registry=registry).inc(value)
     Gauge("etcd_server_version", "Which version is running.", ["server_version"], registry=registry).labels(VERSION).set(1)
-    answer(200, generate_latest(registry), METRICS_TYPE)
+    respond(200, generate_latest(registry), METRICS_TYPE)
 
 
-PAGES: dict[str, Callable[[Context, str, Answer], None]] = {
+PAGES: dict[str, Callable[[Context, str, Respond], None]] = {
     "/version": version,
     "/health": health,
     "/livez": livez,

@@ -1,7 +1,8 @@
-"""The transport between members: one gRPC stream in each direction, with messages in the encoding of ``wire.plain``.
+"""The transport between the members of ``kubesim etcd``: one gRPC stream in each direction, with messages encoded by ``etcd.wire.plain``.
 
-A stream's headers name the sender's cluster and its peer URLs; a member of another cluster is refused. A message that cannot be sent at
-once is dropped, since Raft retransmits. A second method lists the members, so that a new one can learn its ID and the cluster's.
+A member is addressed by its ``host``, which is its comma-separated peer URLs. A stream's headers carry the sender's cluster ID and host,
+and a member of another cluster is refused. A message that cannot be sent at once is dropped, since Raft retransmits. A second gRPC method
+lists the members, so that a joining member can learn its ID and the cluster's.
 """
 
 import asyncio
@@ -29,41 +30,41 @@ QUEUE_BYTES_MAX = 256 << 20
 REDIAL_SECONDS = 0.2
 REDIAL_SECONDS_MAX = 1.0
 DIAL_TIMEOUT_SECONDS = 2.0
-ASK_TIMEOUT_SECONDS = 3.0
+MEMBERS_TIMEOUT_SECONDS = 3.0
 
 Receive = Callable[[str, Any], object]
 
 
 def address_of(url: str) -> tuple[str, int]:
-    """Return host and port of a peer's address."""
+    """Return the host name and the port of a peer URL."""
     parts = urlsplit(url)
     return parts.hostname or "", parts.port or 2380
 
 
-def _request(path: str, **headers: str) -> bytes:
+def _request_headers(path: str, **headers: str) -> bytes:
     fixed = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "peer"), ("te", "trailers")]
     return hpack.encode([*fixed, ("content-type", "application/grpc"), *headers.items()])
 
 
 class MessageReader:
-    """Decodes the messages of one stream and passes each to ``take``. ``fail`` is called for a malformed one, and when the stream ends."""
+    """Decodes the messages of one stream for ``on_message``. It calls ``on_end`` when the stream ends or a message is malformed."""
 
-    def __init__(self, take: Callable[[Any], object], fail: Callable[[], object]) -> None:
+    def __init__(self, on_message: Callable[[Any], object], on_end: Callable[[], object]) -> None:
         self._messages = Messages()
-        self._take = take
-        self._fail = fail
+        self._on_message = on_message
+        self._on_end = on_end
 
     def data(self, data: bytes) -> None:
-        """Take bytes."""
+        """Decode the messages that these bytes complete."""
         try:
             for _, message in self._messages.take(data):
-                self._take(unpack(message))
+                self._on_message(unpack(message))
         except (DecodeError, KeyError, TypeError, IndexError, OverflowError):
-            self._fail()
+            self._on_end()
 
     def end_of_request(self) -> None:
         """The other side has ended the stream."""
-        self._fail()
+        self._on_end()
 
     reset = end_of_request
 
@@ -95,7 +96,7 @@ class Incoming(asyncio.Protocol):
         self._transport.close()
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes, which begin with the HTTP/2 preface."""
+        """Process bytes. The connection is closed unless they begin with the HTTP/2 preface."""
         if self._http is None:
             self._preface += data
             if not PREFACE.startswith(self._preface[: len(PREFACE)]):
@@ -160,15 +161,15 @@ class Outgoing(asyncio.Protocol):
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
         self._attempt = 0
-        _no_delay(transport)
+        _set_no_delay(transport)
         self._http = ClientConnection(transport.write)
         self._http.begin()
         peers = self._peers
-        request = _request(SEND, cluster=f"{peers.cluster_id:x}", sender=peers.host)
+        request = _request_headers(SEND, cluster=f"{peers.cluster_id:x}", sender=peers.host)
         self._stream = self._http.open(request, MessageReader(lambda value: None, transport.close))
 
     def data_received(self, data: bytes) -> None:
-        """Take HTTP/2's control frames; the other member sends no messages on this connection."""
+        """Process HTTP/2 control frames. The other member sends no messages on this connection."""
         self._http.receive(data)
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -182,7 +183,7 @@ class Outgoing(asyncio.Protocol):
         await self._dial()
 
     def send(self, data: bytes) -> None:
-        """Send a message, or drop it."""
+        """Send a message. Drop it if there is no connection or too much is queued."""
         transport = self._transport
         if transport is not None and transport.get_write_buffer_size() + self._stream.queued_bytes < QUEUE_BYTES_MAX:
             self._stream.send(data)
@@ -223,7 +224,7 @@ class Peers:
         self._outgoing: dict[str, Outgoing] = {}
 
     def send(self, host: str, message: Any) -> None:
-        """Send a message to the member with these peer URLs. One to this member itself is delivered through the event loop."""
+        """Send a message to the member at ``host``. A message to this member itself is delivered through the event loop."""
         if host == self.host:
             self.loop.call_soon(self.receive, host, message)
             return
@@ -233,18 +234,19 @@ class Peers:
             self.connection(host).send(_encode(message))
 
     def _send_encoded(self, host: str, done: "asyncio.Future[bytes]") -> None:
-        """Send a snapshot that a thread has encoded. That takes a second per 200,000 keys, during which a leader must go on sending
-        heartbeats.
+        """Send a snapshot that was encoded in a thread.
+
+        Encoding takes a second per 200,000 keys, and a leader must keep sending heartbeats meanwhile.
         """
         if host in self._outgoing:
             self._outgoing[host].send(done.result())
 
     def connection(self, host: str) -> Outgoing:
         """Return the connection to a member, making one if there is none."""
-        found = self._outgoing.get(host)
-        if found is None:
-            found = self._outgoing[host] = Outgoing(self, host)
-        return found
+        outgoing = self._outgoing.get(host)
+        if outgoing is None:
+            outgoing = self._outgoing[host] = Outgoing(self, host)
+        return outgoing
 
     def keep(self, hosts: set[str]) -> None:
         """Connect to these members and end the connections to all others."""
@@ -265,26 +267,26 @@ def _encode(message: Any) -> bytes:
     return packed(pack(message))
 
 
-def _no_delay(transport: asyncio.Transport) -> None:
-    found = transport.get_extra_info("socket")
-    if found is not None:
-        found.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+def _set_no_delay(transport: asyncio.Transport) -> None:
+    raw_socket = transport.get_extra_info("socket")
+    if raw_socket is not None:
+        raw_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
 def ask_members(url: str, tls: ssl.SSLContext | None = None) -> tuple[int, list[MemberInfo]] | None:
     """Ask a member for the cluster's ID and its members; None if it does not respond. Blocks for at most 3 s."""
     host, port = address_of(url)
-    found: list[tuple[int, list[MemberInfo]]] = []
+    responses: list[tuple[int, list[MemberInfo]]] = []
     ended: list[None] = []
     try:
-        with socket.create_connection((host, port), ASK_TIMEOUT_SECONDS) as plain:
-            plain.settimeout(ASK_TIMEOUT_SECONDS)
-            connection = tls.wrap_socket(plain, server_hostname=host) if tls is not None and url.startswith("https") else plain
+        with socket.create_connection((host, port), MEMBERS_TIMEOUT_SECONDS) as tcp_socket:
+            tcp_socket.settimeout(MEMBERS_TIMEOUT_SECONDS)
+            connection = tls.wrap_socket(tcp_socket, server_hostname=host) if tls is not None and url.startswith("https") else tcp_socket
             http = ClientConnection(connection.sendall)
             http.begin()
-            http.open(_request(MEMBERS), MessageReader(found.append, lambda: ended.append(None))).finish()
-            while not found and not ended and (data := connection.recv(1 << 16)):
+            http.open(_request_headers(MEMBERS), MessageReader(responses.append, lambda: ended.append(None))).finish()
+            while not responses and not ended and (data := connection.recv(1 << 16)):
                 http.receive(data)
     except (OSError, ValueError):
         return None
-    return found[0] if found else None
+    return responses[0] if responses else None

@@ -37,9 +37,10 @@ JOIN_RETRY_SECONDS = 0.3
 BACKLOG = 1024
 PUBLISH_POLL_SECONDS = 0.01
 READY_SECONDS_MAX = 5.0
-CRASHED = 70
-VERSION_MONITOR_NS = 5_000_000_000
-YOUNG_OBJECTS_MAX = 20_000  # requests leave no cycles, and each collection is a pause of milliseconds
+EXIT_CRASHED = 70
+VERSION_MONITOR_NS = 5_000_000_000  # as in etcd, a member that has just joined reports storage version 3.5 for this long
+# Thresholds of the garbage collector. They are high because requests leave no cycles, and each collection pauses for milliseconds.
+YOUNG_OBJECTS_MAX = 20_000
 YOUNG_COLLECTIONS_MAX = 250
 
 
@@ -68,37 +69,37 @@ class Process:
     def _identify(self) -> tuple[int, int, list[MemberInfo], bool]:
         """Return the member's ID, the cluster's ID, the known members, and whether it is an initial member. Raises CannotStart."""
         flags = self.flags
-        known = self.directory.identity()
+        stored = self.directory.identity()
         members = flags.members()
         token = flags.initial_cluster_token
         infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
-        if known is not None:
-            return known["member_id"], known["cluster_id"], infos, known["is_first"]
+        if stored is not None:
+            return stored["member_id"], stored["cluster_id"], infos, stored["is_first"]
         if flags.initial_cluster_state == "existing":
             return self._join(members)
-        own = next(info.member_id for info in infos if info.name == flags.name)
-        return own, cluster_id_of([info.member_id for info in infos]), infos, True
+        member_id = next(info.member_id for info in infos if info.name == flags.name)
+        return member_id, cluster_id_of([info.member_id for info in infos]), infos, True
 
     def _join(self, members: dict[str, tuple[str, ...]]) -> tuple[int, int, list[MemberInfo], bool]:
         """Ask a running cluster for this member's ID; the result is as for ``_identify``. Raises CannotStart."""
-        own = ",".join(members[self.flags.name])
+        own_host = ",".join(members[self.flags.name])
         tls = client_tls_of(self.flags.peer_tls)
         deadline = time.monotonic() + JOIN_SECONDS_MAX
-        answered = False
+        has_response = False
         while time.monotonic() < deadline:
             for name, hosts in members.items():
                 for url in hosts if name != self.flags.name else ():
-                    found = ask_members(url, tls)
-                    if found is None:
+                    response = ask_members(url, tls)
+                    if response is None:
                         continue
-                    answered = True
-                    cluster_id, infos = found
-                    mine = [info for info in infos if info.host == own]
-                    if mine:
-                        return mine[0].member_id, cluster_id, infos, False
+                    has_response = True
+                    cluster_id, infos = response
+                    matches = [info for info in infos if info.host == own_host]
+                    if matches:
+                        return matches[0].member_id, cluster_id, infos, False
             time.sleep(JOIN_RETRY_SECONDS)
-        if answered:
-            raise CannotStart(f"the cluster does not know a member at {own}; add it with member add first")
+        if has_response:
+            raise CannotStart(f"the cluster does not know a member at {own_host}; add it with member add first")
         raise CannotStart("no member of --initial-cluster answers, so this one cannot join")
 
     # -- start
@@ -109,31 +110,34 @@ class Process:
         flags.check()
         self.directory.open()
         member_id, cluster_id, infos, is_first = self._identify()
-        self.clock = Guest(Kernel(member_id ^ time.time_ns(), time.time_ns()), self.loop, slice_events=sys.maxsize)  # leases expire on time
+        # The kernel holds the member's timers, and ``Guest`` runs it by the wall clock. All due timers run at once, so that leases
+        # expire on time.
+        seed = member_id ^ time.time_ns()
+        self.clock = Guest(Kernel(seed, time.time_ns()), self.loop, slice_events=sys.maxsize)
         self._disk = FileDisk(self.directory, self.loop, self.clock.wake, is_synced=not flags.unsafe_no_fsync)
         host = ",".join(urls(flags.initial_advertise_peer_urls, "initial-advertise-peer-urls"))
-        own = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, host))
-        self.member = Member(self.clock.kernel, own._replace(name=flags.name), self._disk, self._send, flags.member_settings())  # type: ignore[arg-type]
+        own_info = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, host))
+        self.member = Member(self.clock.kernel, own_info._replace(name=flags.name), self._disk, self._send, flags.member_settings())  # type: ignore[arg-type]
         # A proposal's number includes the epoch, and must not repeat one from before a restart.
         self.member.epoch = int(time.time()) & 0xFFFFFFFF
         self.member.defer = self.clock.soon
         self.clock.work.append(self.member.end_turn)
         service = Service(self.member, flags.initial_cluster_token, flags.advertised_client_urls())
         self.context = Context(self.member, service, flags.api_settings(), cluster_id)
-        self._disk.on_trouble = self._disk_trouble
+        self._disk.on_trouble = self._on_disk_error
         self.member.on_stop.append(lambda power_lost: self.stopped.set())
         self.peers = Peers(self.loop, cluster_id, host, self._receive, self._known_members, client_tls_of(flags.peer_tls))
-        self.peers.on_refused = self._refused
+        self.peers.on_refused = self._on_peer_refused
         self.directory.identify(member_id, cluster_id, is_first)
-        joins = not is_first and not self.directory.segments()
+        is_joining = not is_first and not self.directory.segments()
         if is_first and not self.directory.segments():
             self.member.bootstrap(infos)
         await self._listen_peers()
         self.clock.wake()
         self.member.start(infos)
-        self._keep_peers()
+        self._sync_peer_connections()
         await self._publish(service)
-        if joins:
+        if is_joining:
             self.context.storage_old_until_ns = self.clock.now_ns() + VERSION_MONITOR_NS
         compaction = flags.compaction()
         if compaction is not None:
@@ -149,18 +153,18 @@ class Process:
         As in etcd, clients are served after 5 s in any case, so that serializable reads work without a quorum.
         """
         member = self.member
-        wanted = service.client_urls
+        client_urls = service.client_urls
         deadline = time.monotonic() + READY_SECONDS_MAX
         self.clock.wake()
         member.enter(service.publish)
         while not self.stopped.is_set() and time.monotonic() < deadline:
             info = member.members.by_id.get(member.member_id)
-            if info is not None and (info.name, info.client_urls) == (member.name, wanted) and self._knows_leader():
+            if info is not None and (info.name, info.client_urls) == (member.name, client_urls) and self._knows_leader():
                 return
             await asyncio.sleep(PUBLISH_POLL_SECONDS)
 
     def _knows_leader(self) -> bool:
-        """Whether there is a leader. That the member is published does not show it, since that may date from before a restart."""
+        """Return whether there is a leader. Published attributes do not prove that, since they may predate a restart."""
         member = self.member
         return member.begun_term == member.node.raft.term if member.is_leader else member.node.raft.lead != NONE
 
@@ -174,16 +178,17 @@ class Process:
         self.clock.wake()
         self.member.receive(source, message)
 
-    def _refused(self, host: str) -> None:
+    def _on_peer_refused(self, host: str) -> None:
         self.clock.wake()
         self.member.lost(host)
 
-    def _keep_peers(self) -> None:
-        """Keep connections to exactly the present members."""
+    def _sync_peer_connections(self) -> None:
+        """Connect to the current members and disconnect from former ones. This repeats every five heartbeats."""
         self.peers.keep({info.host for info in self.member.members.by_id.values()})
-        self.member.after_standing(self.member.settings.heartbeat_ns * 5, self._keep_peers)
+        self.member.after_standing(self.member.settings.heartbeat_ns * 5, self._sync_peer_connections)
 
-    def _disk_trouble(self, error: OSError | None) -> None:
+    def _on_disk_error(self, error: OSError | None) -> None:
+        """Refuse writes while the log cannot be written. ``error`` is None when the disk works again."""
         self.clock.wake()
         if error is None:
             print("kubesim etcd: the disk works again", file=sys.stderr, flush=True)
@@ -217,7 +222,7 @@ class Process:
                 server = await self.loop.create_server(protocol, parts.hostname, parts.port or 0, ssl=context, backlog=BACKLOG)
             except OSError as error:
                 if error.errno != errno.EADDRINUSE or time.monotonic() > deadline:
-                    raise CannotStart(f"cannot listen on {url}: {_reason(error)}") from None
+                    raise CannotStart(f"cannot listen on {url}: {_describe_os_error(error)}") from None
                 await asyncio.sleep(RELEASE_LOOK_SECONDS)
             else:
                 self._servers.append(server)
@@ -250,7 +255,7 @@ class Process:
         self.directory.close()
 
 
-def _reason(error: OSError) -> str:
+def _describe_os_error(error: OSError) -> str:
     if error.errno == errno.EADDRINUSE:
         return "address already in use"
     return os.strerror(error.errno) if error.errno else str(error)
@@ -259,7 +264,7 @@ def _reason(error: OSError) -> str:
 def server_tls_of(tls: Tls, prefix: str, protocols: list[str]) -> ssl.SSLContext:
     """Return the TLS context of a listener. Raises BadFlags."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    _load(context, tls, prefix)
+    _load_certificates(context, tls, prefix)
     if tls.client_cert_auth:
         context.verify_mode = ssl.CERT_REQUIRED
     elif tls.trusted_ca_file:
@@ -276,11 +281,11 @@ def client_tls_of(tls: Tls) -> ssl.SSLContext | None:
     context.check_hostname = False
     if not tls.trusted_ca_file:
         context.verify_mode = ssl.CERT_NONE
-    _load(context, tls, "peer-")
+    _load_certificates(context, tls, "peer-")
     return context
 
 
-def _load(context: ssl.SSLContext, tls: Tls, prefix: str) -> None:
+def _load_certificates(context: ssl.SSLContext, tls: Tls, prefix: str) -> None:
     try:
         context.load_cert_chain(tls.cert_file, tls.key_file)
         if tls.trusted_ca_file:
@@ -296,7 +301,7 @@ def _crash(loop: asyncio.AbstractEventLoop, fault: dict[str, object]) -> None:
     if isinstance(error, BaseException):
         traceback.print_exception(error, file=sys.stderr)
     sys.stderr.flush()
-    os._exit(CRASHED)
+    os._exit(EXIT_CRASHED)
 
 
 async def serve(flags: Flags) -> None:

@@ -21,7 +21,10 @@ FIRST_TERM = 1
 
 
 def restore(file: Path, flags: Flags, checks_hash: bool = True, filesystem: FileSystem | None = None) -> None:
-    """Write the data directory of the member that ``flags`` name. Raises BadSnapshot, BadFlags, BadDataDir; then nothing was written."""
+    """Create the data directory of the member that ``flags`` describe from the snapshot in ``file``.
+
+    Raises BadSnapshot, BadFlags or BadDataDir, in which case nothing was written.
+    """
     flags.check()
     members = flags.members()
     data = read_file(_read(file), checks_hash)
@@ -30,7 +33,7 @@ def restore(file: Path, flags: Flags, checks_hash: bool = True, filesystem: File
         raise BadDataDir(f"{path} is not empty; a snapshot is restored into a new directory")
     token = flags.initial_cluster_token
     infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
-    own = next(info.member_id for info in infos if info.name == flags.name)
+    member_id = next(info.member_id for info in infos if info.name == flags.name)
     directory = DataDir(path, filesystem)
     directory.open()
     try:
@@ -41,7 +44,7 @@ def restore(file: Path, flags: Flags, checks_hash: bool = True, filesystem: File
         directory.save_snapshot(snapshot.index, pack(snapshot))
         records, _ = wal.encode([wal.Record(wal.HARD_STATE, wal.hard_state_payload(FIRST_TERM, NONE, snapshot.index))], 0)
         directory.files.write_whole(directory.segment_path(1), wal.begin(1) + records)
-        directory.identify(own, cluster_id_of([info.member_id for info in infos]), True)
+        directory.identify(member_id, cluster_id_of([info.member_id for info in infos]), True)
     finally:
         directory.close()
 

@@ -1,6 +1,7 @@
-"""Resolves the name of the ``kubernetes`` Service for kopf operators and spawned functions, as the DNS server of a cluster does.
+"""Patches ``socket`` to resolve the DNS names of the ``kubernetes`` Service, for kopf operators and functions started with ``spawn``.
 
-Operators look it up to learn the cluster's domain, or whether they run in a cluster. The address is loopback, where their API is.
+Operators look these names up to learn the cluster's domain, or whether they run in a cluster. They resolve to loopback, where the simulated
+API is served. Each replacement receives the calling thread and the ``real`` function, followed by the original arguments.
 """
 
 import socket
@@ -22,30 +23,30 @@ def _is_api_service(host: object) -> bool:
     return isinstance(name, str) and name.lower() in NAMES
 
 
-def _get_addresses(thread: ProcessThread, real: Function, host: Any, *arguments: Any, **options: Any) -> Any:
+def _getaddrinfo(thread: ProcessThread, real: Function, host: Any, *arguments: Any, **options: Any) -> Any:
     if not _is_api_service(host):
         return real(host, *arguments, **options)
     entries = real(LOOPBACK, *arguments, **options)
     return [(family, kind, protocol, canonical and FULL_NAME, address) for family, kind, protocol, canonical, address in entries]
 
 
-def _get_address(thread: ProcessThread, real: Function, host: Any) -> Any:
+def _gethostbyname(thread: ProcessThread, real: Function, host: Any) -> Any:
     return LOOPBACK if _is_api_service(host) else real(host)
 
 
-def _get_host(thread: ProcessThread, real: Function, host: Any) -> Any:
+def _host_entry(thread: ProcessThread, real: Function, host: Any) -> Any:
     return (FULL_NAME, [], [LOOPBACK]) if _is_api_service(host) else real(host)
 
 
 REPLACEMENTS: list[Replacement] = [
-    (socket, "getaddrinfo", _get_addresses),
-    (socket, "gethostbyname", _get_address),
-    (socket, "gethostbyname_ex", _get_host),
-    (socket, "gethostbyaddr", _get_host),  # also behind getfqdn
+    (socket, "getaddrinfo", _getaddrinfo),
+    (socket, "gethostbyname", _gethostbyname),
+    (socket, "gethostbyname_ex", _host_entry),
+    (socket, "gethostbyaddr", _host_entry),  # also behind getfqdn
 ]
 _shared = SharedPatches(partial(redirected, REPLACEMENTS))
 
 
 def patched() -> AbstractContextManager[None]:
-    """Keep the names resolvable. Blocks may overlap in any order."""
+    """Return a context manager that applies the patches. Several may be active at once, and may exit in any order."""
     return _shared.use()

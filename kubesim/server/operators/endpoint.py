@@ -1,4 +1,4 @@
-"""Where one operator finds its cluster: a loopback port, a bearer token, and a kubeconfig with both."""
+"""The address and credentials with which one operator reaches a simulated cluster: a loopback port, a bearer token and a kubeconfig."""
 
 import os
 import shutil
@@ -20,22 +20,29 @@ IN_CLUSTER = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")  # in a CI P
 
 
 class Endpoint:
-    """A listening socket and its kubeconfig, until ``close``. client-go sends a token only over TLS; Python's clients do not need it."""
+    """A listening socket and its kubeconfig, which exist until ``close`` is called.
+
+    Go programs need ``uses_tls``, because client-go sends a token only over TLS. Python's clients also send it over plain HTTP.
+    """
 
     def __init__(self, uses_tls: bool) -> None:
-        self.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # named, so that asyncio sets TCP_NODELAY
+        # asyncio sets TCP_NODELAY only if the protocol is given explicitly.
+        self.socket = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         self.socket.bind((HOST, 0))
         self.socket.listen()
         self.home = Path(tempfile.mkdtemp(prefix="kubesim-"))
         self.close = weakref.finalize(self, _remove, self.socket, self.home)
         self.port: int = self.socket.getsockname()[1]
         self.url = f"{'https' if uses_tls else 'http'}://{HOST}:{self.port}"
-        self.token = os.urandom(32).hex()  # not from `secrets`, which is seeded in a process
+        self.token = os.urandom(32).hex()  # not from `secrets`, which is made deterministic for simulated processes
         self.tls: ssl.SSLContext | None = None
         self.kubeconfig = self.home / "kubeconfig"
-        self.kubeconfig.write_bytes(orjson.dumps(self._config({"certificate-authority-data": self._secure()} if uses_tls else {})))
+        self.kubeconfig.write_bytes(
+            orjson.dumps(self._build_kubeconfig({"certificate-authority-data": self._set_up_tls()} if uses_tls else {}))
+        )
 
-    def _secure(self) -> str:
+    def _set_up_tls(self) -> str:
+        """Create the server's certificate and TLS context. Return the CA certificate in base64."""
         from kubesim.server.apiserver.auth import certificates  # needs the server extra
 
         authority = certificates.make_authority(is_timeless=True)
@@ -45,12 +52,12 @@ class Endpoint:
         self.tls.load_cert_chain(self.home / "server.pem")
         return b64encode(authority.certificate).decode()
 
-    def _config(self, trust: Object) -> Object:
+    def _build_kubeconfig(self, tls_fields: Object) -> Object:
         return {
             "apiVersion": "v1",
             "kind": "Config",
             "current-context": "kubesim",
-            "clusters": [{"name": "kubesim", "cluster": {"server": self.url, **trust}}],
+            "clusters": [{"name": "kubesim", "cluster": {"server": self.url, **tls_fields}}],
             "users": [{"name": "operator", "user": {"token": self.token}}],
             "contexts": [{"name": "kubesim", "context": {"cluster": "kubesim", "user": "operator", "namespace": "default"}}],
         }
@@ -61,7 +68,7 @@ _free_endpoints: list[Endpoint] = []
 
 
 def _forget_endpoints() -> None:
-    """A forked child must neither accept connections at its parent's ports nor remove its files."""
+    """Empty the pool in a forked child, which must neither accept connections at its parent's ports nor remove its files."""
     while _free_endpoints:
         endpoint = _free_endpoints.pop()
         endpoint.close.detach()
@@ -73,7 +80,10 @@ os.register_at_fork(after_in_child=_forget_endpoints)
 
 @contextmanager
 def reused_endpoint() -> Iterator[Endpoint]:
-    """An endpoint without TLS. They are reused, because client libraries cache their configuration for the life of the interpreter."""
+    """Borrow an endpoint without TLS from a pool.
+
+    Endpoints are reused because client libraries cache their configuration for the life of the interpreter.
+    """
     endpoint = _free_endpoints.pop() if _free_endpoints else Endpoint(uses_tls=False)
     try:
         yield endpoint

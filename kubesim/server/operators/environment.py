@@ -1,4 +1,8 @@
-"""The state that a process of its own would give one life of a kopf operator: its modules, ``sys.path`` and variables."""
+"""Gives a kopf operator that runs in this interpreter its own modules, ``sys.path`` and environment variables, as a real process has.
+
+An ``Environment`` lasts from one start of the operator until it ends. Its state is swapped in when the operator runs, and out when another
+operator runs or it is closed. The base class ``Login`` does the swapping, and handles the variables and the client configuration.
+"""
 
 import os
 import random
@@ -17,7 +21,7 @@ from kubesim.server.operators.program import Program
 
 
 class Environment(Login):
-    """One life's share of the interpreter, until ``close``."""
+    """The interpreter state of one run of a kopf operator."""
 
     def __init__(self, program: Program, endpoint: Endpoint, seed: int) -> None:
         super().__init__(endpoint, program.env)
@@ -26,13 +30,14 @@ class Environment(Login):
         self.seed = seed
         self._runtime: Runtime | None = None
         self._directories = program.directories[::-1]
-        self._imported: dict[str, None] = {}
-        self._modules: dict[str, Any] = {}
+        self._imported: dict[str, None] = {}  # an ordered set of the module names that the operator has imported
+        self._modules: dict[str, Any] = {}  # the operator's private modules, saved here while it is swapped out
 
     def load(self, runtime: Runtime) -> kopf.OperatorRegistry:
-        """Run the operator's code into a new registry, in its own thread and turn."""
+        """Execute the operator's code, and return a new registry with its handlers. Call this in the operator's main thread."""
         self._runtime = runtime
-        registry, former = kopf.OperatorRegistry(), kopf.get_default_registry()
+        registry = kopf.OperatorRegistry()
+        former = kopf.get_default_registry()
         variables, path = os.environ.copy(), [*sys.path]
         self._reseed(runtime, "import")
         kopf.set_default_registry(registry)
@@ -42,8 +47,8 @@ class Environment(Login):
             kopf.set_default_registry(former)
             self.packages |= modules.handler_packages(registry)
             self._adopt_changes(variables, path)
-        self._reseed(runtime, "run")  # a library draws numbers only the first time that it is imported
-        super()._install()  # for the clients that it has imported
+        self._reseed(runtime, "run")  # reseed, since a library that draws numbers on import does so only in the first run
+        super()._install()  # configure the client libraries that the operator has just imported
         return registry
 
     def _reseed(self, runtime: Runtime, phase: str) -> None:
@@ -51,32 +56,34 @@ class Environment(Login):
         runtime.entropy.seed(f"{self.seed}/{phase}/entropy")
 
     def _adopt_changes(self, variables: dict[str, str], path: list[str]) -> None:
-        """What an entry file has added to ``os.environ`` and ``sys.path`` ends with the operator."""
+        """Make the changes of the operator's code to ``os.environ`` and ``sys.path`` part of this environment."""
         changed = {name: value for name, value in os.environ.items() if variables.get(name) != value}
-        added = [each for each in sys.path if each not in path and not each.endswith("_vendor")]  # setuptools needs its own later
+        # setuptools adds its _vendor directory when it is first imported, and still needs it after the operator has ended.
+        added = [each for each in sys.path if each not in path and not each.endswith("_vendor")]
         self._variables |= changed
         self._directories += added
         self._undo.callback(swap, os.environ, {name: variables.get(name) for name in changed})
         self._undo.callback(_remove_from_path, added)
 
     def find_spec(self, name: str, *_: object) -> None:
-        """Note the operator's imports, as the first finder of ``sys.meta_path``."""
+        """Record the operator's imports. This object is the first finder in ``sys.meta_path``, and never finds a module."""
         if current.thread is not None and current.thread.runtime is self._runtime:
             self._imported[name] = None
 
     def _install(self) -> None:
         undo = self._undo
-        undo.callback(swap, sys.modules, swap(sys.modules, dict.fromkeys(modules.in_the_way(self.program)) | self._modules))
-        undo.callback(self._put_modules_aside)
+        hidden_modules = dict.fromkeys(modules.modules_to_hide(self.program))  # ``swap`` removes keys whose value is None
+        undo.callback(swap, sys.modules, swap(sys.modules, hidden_modules | self._modules))
+        undo.callback(self._swap_out_modules)
         sys.path[:0] = self._directories
         undo.callback(_remove_from_path, [*self._directories])
         sys.meta_path.insert(0, self)
         undo.callback(sys.meta_path.remove, self)
         super()._install()
 
-    def _put_modules_aside(self) -> None:
-        self._modules = {name: sys.modules.pop(name) for name in modules.own(self._imported, self.packages)}
-        for name, module in self._modules.items():  # `from package import module` would find it in a package that stays
+    def _swap_out_modules(self) -> None:
+        self._modules = {name: sys.modules.pop(name) for name in modules.private_modules(self._imported, self.packages)}
+        for name, module in self._modules.items():  # else `from package import module` would find it in a shared package
             package, _, attribute = name.rpartition(".")
             if getattr(sys.modules.get(package), "__dict__", {}).get(attribute) is module:
                 delattr(sys.modules[package], attribute)
@@ -84,7 +91,7 @@ class Environment(Login):
     def close(self) -> None:
         """Leave the interpreter as it was found."""
         super().close()
-        self.packages |= set(map(modules.top, self._modules))
+        self.packages |= set(map(modules.top_package, self._modules))
         self._modules = {}
 
 

@@ -1,4 +1,4 @@
-"""The HTTP API through which a spawned function's Kubernetes clients reach the cluster."""
+"""Gives a function started with ``Cluster.spawn`` an HTTP API, so that it can use ordinary Kubernetes client libraries."""
 
 import selectors
 from collections.abc import Iterator
@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 
 
 class FunctionApi:
-    """A kubeconfig and a port for one life of a process. The server starts at the first connection, so most functions never pay for it."""
+    """A port and a kubeconfig for one run of a spawned function.
+
+    The HTTP server starts at the first connection, so functions that use no client library do not pay for it.
+    """
 
     def __init__(self, supervisor: Supervisor, process: Process) -> None:
         self._supervisor = supervisor
@@ -31,7 +34,7 @@ class FunctionApi:
 
     @contextmanager
     def turn(self) -> Iterator[None]:
-        """Log the clients in for one turn. Between turns, the caller's own clients keep their configuration."""
+        """Point the client libraries at this API while the function runs. Afterwards the caller's configuration is restored."""
         try:
             with self._login.turn():
                 yield
@@ -39,7 +42,7 @@ class FunctionApi:
             self._login.close()
 
     def on_connect(self, port: int) -> None:
-        """Start the server if a connection is about to be made to it. Raises ProcessError if it cannot run."""
+        """Start the server if the function is about to connect to its port. Raises ProcessError if it cannot be started."""
         if port == self._endpoint.port and self._gateway is None:
             with outside():
                 self._gateway = self._start()
@@ -72,6 +75,6 @@ class FunctionApi:
             self._gateway.disconnect()
 
     def close(self) -> None:
-        """Stop the server, and give the port back."""
+        """Stop the server, and return the port to the pool."""
         with outside():
             self._resources.close()

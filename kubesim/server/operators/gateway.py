@@ -1,4 +1,8 @@
-"""Serve a cluster's HTTP API to one operator. Requests are handled within simulation events."""
+"""Serves a simulated cluster's HTTP API to one operator.
+
+The server has no thread. Its event loop, a ``SteppedLoop``, runs only when the simulation runs it, so requests are handled inside
+simulation events.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -37,6 +41,7 @@ def application(supervisor: Supervisor) -> App:
     routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
+    # ``bool`` serves as a callback that does nothing.
     app = App(server, bool, routes, Authenticator({}, anonymous=False), AlwaysAllow())
     app.faults, app.on_response = supervisor.faults, supervisor.on_response
     app.channels = Streams(Containers(server, supervisor.plane.kubelets), bool, bool)
@@ -50,8 +55,10 @@ class Gateway:
 
     Attributes:
         ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
-        open_count: How many other requests are not answered in full yet.
-        serve: Answers a request; ``app`` by default.
+        waiting: The requests from those ports, each as (sort key, the event that lets it proceed).
+        open_count: The number of requests from other ports that are in progress.
+        is_open: Whether requests are served. While it is false, their connections are aborted.
+        serve: The ASGI application that handles a request; ``app`` by default.
     """
 
     def __init__(self, app: App, endpoint: Endpoint, user: str, loop: SteppedLoop, is_open: bool = False) -> None:
@@ -77,29 +84,31 @@ class Gateway:
         is_ordered = scope["type"] == "http" and scope["client"] is not None and scope["client"][1] in self.ordered_ports
         body, receive = await _read_ahead(receive)
         if is_ordered:
-            turn = asyncio.Event()
-            self.waiting.append(((scope["path"], scope["method"], scope["query_string"], body), turn))
-            await turn.wait()
+            released = asyncio.Event()
+            self.waiting.append(((scope["path"], scope["method"], scope["query_string"], body), released))
+            await released.wait()
         if not self.is_open:
             scope.get("kubesim.abort", bool)()
             return
-        self.open_count += not is_ordered
+        if not is_ordered:
+            self.open_count += 1
         try:
             await self.serve(scope, receive, send)
         finally:
-            self.open_count -= not is_ordered
+            if not is_ordered:
+                self.open_count -= 1
 
     def release(self) -> None:
-        """Answer the waiting requests, sorted by their content."""
+        """Serve the waiting requests, in the order of their path, method, query and body."""
         self.loop.run_until_idle()
         waiting, self.waiting = self.waiting, []
-        for _, turn in sorted(waiting, key=lambda each: each[0]):
-            self.loop.call_soon_threadsafe(turn.set)
+        for _, released in sorted(waiting, key=lambda each: each[0]):
+            self.loop.call_soon_threadsafe(released.set)
         self.loop.run_until_idle()
 
     @property
     def connection_count(self) -> int:
-        """The open connections of clients."""
+        """The number of open client connections."""
         return len(self._state.connections)
 
     @property

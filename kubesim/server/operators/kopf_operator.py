@@ -1,7 +1,8 @@
-"""A kopf operator on the cluster's clock.
+"""Runs a kopf operator inside this interpreter, on the cluster's virtual clock. ``Cluster.add_operator`` uses it.
 
-The operator and the cluster take turns. Requests from the operator's event loop are collected during its round and answered afterwards
-in a fixed order. A blocking client is answered at once, which is deterministic too, because nothing else runs meanwhile.
+The operator and the cluster alternate. In a round, the operator's threads run until all are blocked. Requests from its event loop are
+collected during the round and served afterwards in a fixed order. Requests of a blocking client are served at once, which is also
+deterministic, because nothing else runs meanwhile.
 """
 
 import logging
@@ -34,8 +35,8 @@ WEBHOOK_POLL_SECONDS = 0.005
 class KopfOperator(Operator):
     """Runs a kopf operator. ``app`` is the HTTP API of a cluster that is served already."""
 
-    combinations = 10
-    is_in_step = True  # its requests are answered inside its turn
+    combinations = 10  # how many combinations of faults ``explore`` tries by default
+    is_in_lockstep = True  # its requests are served inside ``turn``, so the cluster's clock waits for it
 
     def __init__(self, supervisor: Supervisor, name: str | None, program: Program, timeout: float, app: App | None = None) -> None:
         super().__init__(supervisor, name, timeout)
@@ -44,9 +45,11 @@ class KopfOperator(Operator):
         self.runtime: KopfRuntime | None = None
         self._program = program
         self._epoch_ns = self.kernel.now_ns // SECOND * SECOND
-        self._lead_ns = 0  # of the operator's clock over the cluster's
-        self._pause_count = 0
-        self._awaited = (-1, 0)  # the progress count, and the last of the timers that were pending then
+        self._clock_lead_ns = 0  # how far the operator's clock is ahead of the cluster's
+        self._pause_count = 0  # the number of active pause faults
+        # Convergence waits for the timers that were pending at the last change in the cluster.
+        self._seen_change_count = -1
+        self._last_awaited_timer_ns = 0
         with ExitStack() as resources:
             endpoint = resources.enter_context(reused_endpoint())
             resources.enter_context(patched())
@@ -62,7 +65,7 @@ class KopfOperator(Operator):
         return kopf.OperatorSettings()
 
     def _new_runtime(self) -> KopfRuntime:
-        clock = Clock(lambda: self.kernel.now_ns + self._lead_ns, self._epoch_ns)
+        clock = Clock(lambda: self.kernel.now_ns + self._clock_lead_ns, self._epoch_ns)
         environment = Environment(self._program, self.gateway.endpoint, self.kernel.rng(f"operator/{self.name}").u64())
         runtime = KopfRuntime(self.kernel, self.name, clock, self.wakeup.set, environment, self._settings())
         runtime.is_suspended = self._pause_count > 0
@@ -78,7 +81,7 @@ class KopfOperator(Operator):
         self.start_count += 1
         self.gateway.is_open = True
         self.wakeup.set()
-        if not self.kernel.is_running:  # it watches before the scenario goes on
+        if not self.kernel.is_running:  # let the operator open its watches before the caller continues
             self.kernel.run_due(self.kernel.now_ns)
 
     def _on_output(self, text: str, level: int) -> None:
@@ -93,7 +96,7 @@ class KopfOperator(Operator):
         return super().failure(what)
 
     def turn(self) -> None:
-        """Answer the requests of the last round, and run the next."""
+        """Serve the requests of the last round, run the next round, and schedule the one after it."""
         runtime, gateway = self.runtime, self.gateway
         assert runtime is not None
         if runtime.is_suspended:
@@ -112,7 +115,7 @@ class KopfOperator(Operator):
             gateway.loop.run_until_idle(0 if gateway.waiting else WEBHOOK_POLL_SECONDS)
             self.wakeup.set()
         else:
-            self._follow_timers(runtime)
+            self._schedule_next_timer(runtime)
 
     def run_round(self, runtime: KopfRuntime) -> bool:
         """Run the operator until it is idle or waits for the cluster. If it hangs, end it and return False."""
@@ -125,21 +128,29 @@ class KopfOperator(Operator):
             return False
         return True
 
-    def _own_timers(self, runtime: KopfRuntime) -> list[int]:
-        return [time_ns - self._lead_ns for time_ns in runtime.timers_ns()]
+    def _operator_timers(self, runtime: KopfRuntime) -> list[int]:
+        """Return when the operator's timers are due, on the cluster's clock."""
+        return [time_ns - self._clock_lead_ns for time_ns in runtime.timers_ns()]
 
-    def _follow_timers(self, runtime: KopfRuntime) -> None:
-        own = self._own_timers(runtime)
-        served = [self._epoch_ns + whole_microseconds_ns(when) for when in self.gateway.loop.timers()]
+    def _schedule_next_timer(self, runtime: KopfRuntime) -> None:
+        """Schedule a wake-up for the earliest timer of the operator or its HTTP server."""
+        operator_timers = self._operator_timers(runtime)
+        server_timers = [self._epoch_ns + whole_microseconds_ns(when) for when in self.gateway.loop.timers()]
         if not runtime.ready.is_set():
-            own.append(self._start_ns + TIMER_NS_MAX)
-        self.set_timer(min((*own, *served), default=None), self.wakeup.set)
+            operator_timers.append(self._start_ns + TIMER_NS_MAX)
+        self.set_timer(min((*operator_timers, *server_timers), default=None), self.wakeup.set)
         progress = self.supervisor.progress
-        if self._awaited[0] != progress.count or progress.time_ns == self.kernel.now_ns:
-            self._awaited = progress.count, max((each for each in own if each <= self.kernel.now_ns + TIMER_NS_MAX), default=0)
+        if self._seen_change_count != progress.count or progress.time_ns == self.kernel.now_ns:
+            self._seen_change_count = progress.count
+            self._last_awaited_timer_ns = max((each for each in operator_timers if each <= self.kernel.now_ns + TIMER_NS_MAX), default=0)
 
     def busy_until_ns(self) -> int:
-        return max(max(self.supervisor.progress.time_ns, self.supervisor.faults.held_until_ns) + QUIET_NS, self._awaited[1])
+        """Return the earliest time at which the cluster can count as converged.
+
+        That is ``QUIET_NS`` after the last change or delayed watch event, or when the last awaited timer is due.
+        """
+        last_activity_ns = max(self.supervisor.progress.time_ns, self.supervisor.faults.held_until_ns)
+        return max(last_activity_ns + QUIET_NS, self._last_awaited_timer_ns)
 
     def kill(self) -> None:
         self.gateway.disconnect()
@@ -148,17 +159,17 @@ class KopfOperator(Operator):
             self.runtime.is_dead = True
 
     def pause(self) -> Callable[[], object]:
-        self._count_pause_faults(1)
-        return partial(self._count_pause_faults, -1)
+        self._add_to_pause_count(1)
+        return partial(self._add_to_pause_count, -1)
 
-    def _count_pause_faults(self, change: int) -> None:
+    def _add_to_pause_count(self, change: int) -> None:
         self._pause_count += change
         if self.runtime is not None:
             self.runtime.is_suspended = self._pause_count > 0
             self.wakeup.set()
 
     def _close_runtime(self) -> None:
-        """End the threads of a killed operator. ``kill`` cannot: a fault calls it in the middle of a request."""
+        """End the threads of a killed operator. ``kill`` cannot do so, because a fault may call it in the middle of a request."""
         runtime, self.runtime = self.runtime, None
         if runtime is not None:
             runtime.close()

@@ -1,4 +1,8 @@
-"""What kopf operators need beyond the patches of ``kubesim.process``. These act in an operator's threads only."""
+"""Monkeypatches that kopf operators need to run in virtual time, in addition to those of ``kubesim.process``.
+
+The replacements apply only in an operator's threads. Each receives the calling thread and the ``real`` function, followed by the original
+arguments.
+"""
 
 import asyncio
 import builtins
@@ -21,19 +25,19 @@ from kubesim.server.operators.endpoint import IN_CLUSTER
 from kubesim.server.operators.kopf_runtime import KopfRuntime
 from kubesim.server.operators.output import captured_log
 
-_discovered: dict[tuple[str, str], Any] = {}
+_discovery_cache: dict[tuple[str, str], Any] = {}  # by API group and version
 
 
 @contextmanager
 def _installed() -> Iterator[None]:
     replacements: list[Replacement] = [
         (builtins, "print", _print),
-        (logging.Logger, "isEnabledFor", _is_logged),
+        (logging.Logger, "isEnabledFor", _is_enabled_for),
         (import_module("kopf._cogs.aiokits.aioenums").SyncFlagWaiter, "wait", _wait_until_stopped),
-        (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _schedule),
+        (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _spawn),
         (import_module("kopf._cogs.clients.scanning"), "_read_version", _discover),
     ]
-    if find_spec("anyio"):  # kr8s and httpx use its own thread pool, which the clock would not wait for
+    if find_spec("anyio"):  # kr8s and httpx use anyio's thread pool, which the virtual clock would not wait for
         replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
     hidden = {name: os.environ.pop(name) for name in IN_CLUSTER if name in os.environ}
     try:
@@ -47,38 +51,40 @@ _shared = SharedPatches(_installed)
 
 
 def patched() -> AbstractContextManager[None]:
-    """Keep the changes in place. Blocks may overlap in any order."""
+    """Return a context manager that applies the patches. Several may be active at once, and may exit in any order."""
     return _shared.use()
 
 
 def _wait_until_stopped(thread: ProcessThread, real: Function, stopped: Any, timeout: float | None = None) -> Any:
+    """Implement ``stopped.wait(timeout)`` of a synchronous daemon in virtual time."""
     thread.block(stopped._setter.async_event.is_set, thread.runtime.clock.deadline_ns(timeout))
     return stopped
 
 
 def _run_in_worker(thread: ProcessThread, real: Function, function: Function, *arguments: Any, **options: Any) -> Any:
-    is_own_loop = isinstance(asyncio._get_running_loop(), ProcessLoop)
-    return asyncio.to_thread(function, *arguments) if is_own_loop else real(function, *arguments, **options)
+    is_simulated_loop = isinstance(asyncio._get_running_loop(), ProcessLoop)
+    return asyncio.to_thread(function, *arguments) if is_simulated_loop else real(function, *arguments, **options)
 
 
 async def _discover(thread: ProcessThread, real: Function, **options: Any) -> Any:
-    """Discovery of the built-in API groups is the same in every cluster, and a quarter of a short run."""
+    """Cache the discovery of built-in API groups. It is the same in every cluster, and takes a quarter of a short run."""
     key = options["group"], options["version"]
     if key not in built_in():
         return await real(**options)
-    if key not in _discovered:
-        _discovered[key] = await real(**options)
-    return _discovered[key]
+    if key not in _discovery_cache:
+        _discovery_cache[key] = await real(**options)
+    return _discovery_cache[key]
 
 
 def _print(thread: ProcessThread, real: Function, *values: object, **options: Any) -> None:
+    """Print, and also record the text as the operator's output."""
     real(*values, **options)
     if options.get("file") in (None, sys.stdout, sys.stderr) and not thread.runtime.is_dead:
         thread.runtime.on_output((options.get("sep") or " ").join(map(str, values)), logging.NOTSET)
 
 
-def _is_logged(thread: ProcessThread, real: Function, logger: logging.Logger, level: int) -> bool:
-    """``kopf run`` lowers the level of the root logger from its default to INFO."""
+def _is_enabled_for(thread: ProcessThread, real: Function, logger: logging.Logger, level: int) -> bool:
+    """Treat the root logger's default level, WARNING, as INFO, like ``kopf run``."""
     source = logger
     while not source.level and source.parent is not None:
         source = source.parent
@@ -86,8 +92,13 @@ def _is_logged(thread: ProcessThread, real: Function, logger: logging.Logger, le
     return bool(real(logger, logging.WARNING if is_lowered else level))
 
 
-def _schedule(thread: ProcessThread, real: Function, scheduler: Any, coro: Any, **options: Any) -> Any:
-    """What a killed operator still queues never runs, and would be reported as never awaited."""
+def _spawn(thread: ProcessThread, real: Function, scheduler: Any, coro: Any, **options: Any) -> Any:
+    """Schedule a coroutine. If the operator was killed, close it at clean-up, so that Python does not warn that it was never awaited."""
     if thread.runtime.is_dead:
-        thread.runtime.leftovers.callback(lambda: inspect.getcoroutinestate(coro) == inspect.CORO_CREATED and coro.close())
+        thread.runtime.leftovers.callback(_close_if_unstarted, coro)
     return real(scheduler, coro, **options)
+
+
+def _close_if_unstarted(coro: Any) -> None:
+    if inspect.getcoroutinestate(coro) == inspect.CORO_CREATED:
+        coro.close()

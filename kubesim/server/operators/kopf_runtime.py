@@ -1,4 +1,8 @@
-"""One life of a kopf operator: its handlers, loaded anew, on the event loop of a process."""
+"""One run of a kopf operator, from its start until it exits or is killed. A restart creates a new ``KopfRuntime``, which reloads the
+handlers.
+
+The base class ``Runtime`` simulates a process. It runs threads one at a time on a virtual clock, in rounds that last until all are blocked.
+"""
 
 import asyncio
 import re
@@ -19,14 +23,14 @@ from kubesim.process.process_loop import ProcessLoop
 from kubesim.process.runtime import EXIT_SECONDS, Runtime
 from kubesim.process.thread import ProcessThread, interrupt
 from kubesim.server.operators.environment import Environment
-from kubesim.server.operators.modules import top
+from kubesim.server.operators.modules import top_package
 from kubesim.server.operators.program import SCRIPT
 
-KOPF_VERSIONS = (1, 45), (2,)
+KOPF_VERSIONS = (1, 45), (2,)  # the first supported version, and the first that is too new
 
 
 def check_kopf() -> None:
-    """Raise OperatorError unless the installed kopf is one whose internals are known."""
+    """Raise OperatorError unless the installed kopf is a supported version and has the internals that kubesim patches."""
     version = str(getattr(kopf, "__version__", None))
     try:
         is_supported = KOPF_VERSIONS[0] <= tuple(map(int, re.findall(r"\d+", version)[:2])) < KOPF_VERSIONS[1]
@@ -47,10 +51,11 @@ class KopfRuntime(Runtime):
     Attributes:
         exit: Why the operator has ended; None while it runs.
         on_output: Gets each text that the operator logs or prints, with its level.
-        is_stalled: Whether to stop waiting for a handler that is blocked on something real.
+        is_stalled: Whether to stop waiting for a handler that is blocked on something outside the simulation.
     """
 
-    adopts_threads = False  # a library may keep a thread that it starts here, and use it for the next operator or for the test
+    # Threads that the operator starts run on the real clock, since a library may reuse them for the next operator or for the test.
+    adopts_threads = False
 
     def __init__(
         self,
@@ -69,14 +74,14 @@ class KopfRuntime(Runtime):
         self.ready, self.stopping = asyncio.Event(), asyncio.Event()
         self._settings = settings
         self.loop = ProcessLoop(self)
-        self.after_close.callback(self.loop.close)  # if it is killed before its first turn
+        self.after_close.callback(self.loop.close)  # in case it is killed before ``_main`` runs
         self.main = self.start_thread(self._main)
 
     def _main(self) -> None:
         asyncio.set_event_loop(self.loop)
         try:
             self._run_operator()
-            self.main.block()  # until it is killed: the cancellation of what is left would only add noise to its output
+            self.main.block()  # wait to be killed; cancelling the remaining tasks would only add noise to the output
         finally:
             self.loop.close()
 
@@ -94,14 +99,14 @@ class KopfRuntime(Runtime):
             super().run_round(timeout)
 
     def on_silence(self, thread: ProcessThread) -> bool:
-        """Also go on without a synchronous handler that has stalled, and wait for it in no later round."""
+        """Return whether to stop waiting for a busy ``thread``. A stalled synchronous handler is detached: later rounds skip it too."""
         if super().on_silence(thread):
             return True
         thread.is_detached = thread is not self.main and self.is_stalled()
         return thread.is_detached
 
     def skip_to_next_timer(self, limit_ns: int | None = None) -> None:
-        """Move the operator's clock ahead of the cluster's, up to ``limit_ns``."""
+        """Advance only the operator's clock, to its next timer or to ``limit_ns``, whichever comes first."""
         candidates = [each for each in (self.next_timer_ns(), limit_ns) if each is not None]
         self.clock.skip_to(min(candidates, default=0))
 
@@ -114,9 +119,11 @@ class KopfRuntime(Runtime):
             async def login(**_: Any) -> Any:
                 return kopf.AiohttpSession(server=endpoint.url, aiohttp_session=session, default_namespace="default", priority=10**9)
 
-            how: dict[str, Any] = {"ready_flag": self.ready, "stop_flag": self.stopping, "identity": "kubesim", "standalone": True}
+            options: dict[str, Any] = {"ready_flag": self.ready, "stop_flag": self.stopping, "identity": "kubesim", "standalone": True}
             try:
-                await kopf.operator(registry=registry, settings=self._settings, namespaces=namespaces, clusterwide=not namespaces, **how)
+                await kopf.operator(
+                    registry=registry, settings=self._settings, namespaces=namespaces, clusterwide=not namespaces, **options
+                )
                 self.exit = SystemExit(0)
             except Exception as error:
                 self.exit = error
@@ -127,12 +134,12 @@ class KopfRuntime(Runtime):
             super().close()
         self.environment.close()
         for each in self.free_threads:
-            if each.is_alive() and self._runs_own_code(each):
+            if each.is_alive() and self._runs_operator_code(each):
                 interrupt(each)
                 each.join(EXIT_SECONDS)
 
-    def _runs_own_code(self, thread: threading.Thread) -> bool:
-        """A library may keep its threads for the next operator."""
+    def _runs_operator_code(self, thread: threading.Thread) -> bool:
+        """Return whether ``thread`` runs the operator's own code. A library's threads are kept for the next operator."""
         target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
         module = getattr(target.func if isinstance(target, partial) else target, "__module__", None) or ""
-        return module.startswith(SCRIPT) or top(module) in self.environment.packages
+        return module.startswith(SCRIPT) or top_package(module) in self.environment.packages

@@ -1,6 +1,7 @@
-"""Points the Kubernetes clients at one process's endpoint: environment variables, and the defaults of the client libraries.
+"""Points the Kubernetes client libraries at the endpoint of one simulated process, such as a kopf operator or a spawned function.
 
-These are global, so they are put in place for a process's turn. They stay until another process has a turn, or until ``close``.
+The clients read environment variables and class-level defaults, which are global to the interpreter. A ``Login`` installs its values when
+its process gets a turn to run. They stay until another process has a turn, or until ``close``.
 """
 
 import os
@@ -17,10 +18,10 @@ CLIENTS = ("kubernetes", "kubernetes.aio", "kubernetes_asyncio")
 
 
 class Login:
-    """The variables and client defaults of one life of a process."""
+    """The environment variables and client defaults of one run of a simulated process."""
 
     _active: ClassVar["Login | None"] = None
-    _turns: ClassVar[list["Login"]] = []  # nested when one operator's request calls another's webhook
+    _turn_stack: ClassVar[list["Login"]] = []  # nested when one operator's request calls another's webhook
 
     def __init__(self, endpoint: Endpoint, variables: Mapping[str, str]) -> None:
         self.endpoint = endpoint
@@ -31,15 +32,15 @@ class Login:
 
     @contextmanager
     def turn(self) -> Iterator[None]:
-        """Let the process run."""
+        """Install this login's values for a block in which its process runs. If turns are nested, restore the outer one afterwards."""
         self._activate()
-        self._turns.append(self)
+        self._turn_stack.append(self)
         try:
             yield
         finally:
-            self._turns.remove(self)
-            if self._turns:
-                self._turns[-1]._activate()
+            self._turn_stack.remove(self)
+            if self._turn_stack:
+                self._turn_stack[-1]._activate()
 
     def _activate(self) -> None:
         if Login._active is self:
@@ -67,26 +68,27 @@ class Login:
                 (configuration, "_default", self._default_of(configuration)),
             ]
         self._undo.enter_context(assigned(values))
-        self._undo.callback(self._keep_defaults)
+        self._undo.callback(self._save_defaults)
 
     def _default_of(self, configuration: Any) -> Any:
-        if self._is_own(configuration._default):
+        """Return the default instance that the client's ``Configuration`` class should have in this process."""
+        if self._points_at_endpoint(configuration._default):
             return configuration._default
         if configuration not in self._defaults:
-            self._defaults[configuration] = type.__call__(configuration)
+            self._defaults[configuration] = type.__call__(configuration)  # bypasses any metaclass, to get a new instance
             _configure(self.endpoint, configuration, self._defaults[configuration])
         return self._defaults[configuration]
 
-    def _is_own(self, settings: Any) -> bool:
+    def _points_at_endpoint(self, settings: Any) -> bool:
         return getattr(settings, "host", "") == self.endpoint.url
 
-    def _keep_defaults(self) -> None:
-        self._defaults |= {each: each._default for _, each in _imported_clients() if self._is_own(each._default)}
+    def _save_defaults(self) -> None:
+        self._defaults |= {each: each._default for _, each in _imported_clients() if self._points_at_endpoint(each._default)}
 
     def _log_out(self) -> None:
-        """A client that was first imported during a turn has taken the endpoint as its default."""
+        """Reset the clients that were first imported during a turn, and so took the endpoint as their default."""
         for config, configuration in _imported_clients():
-            if self._is_own(configuration._default):
+            if self._points_at_endpoint(configuration._default):
                 self._defaults.setdefault(configuration, configuration._default)
                 configuration._default = None
             for module in (config, config.kube_config):
@@ -100,12 +102,13 @@ class Login:
 
 
 def _imported_clients() -> list[tuple[Any, Any]]:
-    """The ``config`` module and the ``Configuration`` class of each."""
+    """Return the ``config`` module and the ``Configuration`` class of each client library that is imported."""
     packages = [each for each in CLIENTS if f"{each}.config.kube_config" in sys.modules]
     return [(sys.modules[f"{each}.config"], sys.modules[f"{each}.client"].Configuration) for each in packages]
 
 
 def _configure(endpoint: Endpoint, configuration: Any, client_configuration: Any = None) -> None:
+    """Point ``client_configuration`` at ``endpoint``. If none is given, create one and make it the default of ``configuration``."""
     settings = client_configuration or type.__call__(configuration)
     settings.host = endpoint.url
     settings.api_key = dict.fromkeys(("authorization", "BearerToken"), f"Bearer {endpoint.token}")

@@ -1,4 +1,8 @@
-"""Which modules are an operator's own. Those are imported anew at each start; libraries are imported once for the process."""
+"""Decides which Python modules are private to a kopf operator that runs inside this interpreter.
+
+Private modules are imported again at each start of the operator, so that a restart loses their state. Installed libraries are imported once
+and shared.
+"""
 
 import os
 import pkgutil
@@ -14,56 +18,66 @@ import kopf
 
 from kubesim.server.operators.program import SCRIPT, Program
 
-SHARED = {"kubesim", "kopf", "__main__", *sys.stdlib_module_names}
+ALWAYS_SHARED = {"kubesim", "kopf", "__main__", *sys.stdlib_module_names}
 
 
-def top(name: str) -> str:
+def top_package(name: str) -> str:
     """The top-level package of a module."""
     return name.partition(".")[0]
 
 
 def handler_packages(registry: kopf.OperatorRegistry) -> set[str]:
     """The top-level packages and modules that define a registry's handlers."""
-    functions = (handler.fn for part in vars(registry).values() for handler in part.get_all_handlers())
-    return {top(getattr(getattr(each, "func", each), "__module__", None) or "kopf") for each in functions} - SHARED
+    functions = (handler.fn for subregistry in vars(registry).values() for handler in subregistry.get_all_handlers())
+    unwrapped = (getattr(each, "func", each) for each in functions)  # a handler may be a functools.partial
+    return {top_package(getattr(each, "__module__", None) or "kopf") for each in unwrapped} - ALWAYS_SHARED
 
 
-def in_the_way(program: Program) -> list[str]:
-    """The imported modules that the operator must not get.
+def modules_to_hide(program: Program) -> list[str]:
+    """Return the already imported modules that the operator must import afresh.
 
-    Those are the ones whose handlers went to kopf's default registry, with the modules beside them, and namesakes of the modules
-    beside its file. Other modules that a test has imported stay shared, so that it can mock them.
+    These are the modules that registered handlers in kopf's default registry, along with their siblings in the operator's directories, and
+    modules from elsewhere that would shadow a module in those directories. Other modules stay shared, so that a test can mock them.
     """
     unusable = handler_packages(kopf.get_default_registry()) & sys.modules.keys()
     for directory in program.directories:
-        beside = {each.name for each in pkgutil.iter_modules([directory])} & sys.modules.keys() - SHARED
-        unusable |= beside if beside & unusable else {name for name in beside if _root(sys.modules[name]) != directory}
-    return _members(unusable)
+        siblings = {each.name for each in pkgutil.iter_modules([directory])} & sys.modules.keys() - ALWAYS_SHARED
+        if siblings & unusable:
+            unusable |= siblings
+        else:
+            unusable |= {name for name in siblings if _import_root(sys.modules[name]) != directory}
+    return _imported_modules_of(unusable)
 
 
-def own(imported: Iterable[str], packages: set[str]) -> list[str]:
-    """Of the modules that an operator has imported, those that are not installed libraries, or belong to ``packages``."""
-    found = {name: sys.modules[name] for name in imported if sys.modules.get(name) and top(name) not in SHARED}
-    compiled = {top(name) for name, module in found.items() if _file(module).endswith(tuple(EXTENSION_SUFFIXES))}  # cannot be reloaded
-    tops = {top(name) for name, module in found.items() if top(name) in packages or not _is_installed(_root(module))}
+def private_modules(imported: Iterable[str], packages: set[str]) -> list[str]:
+    """Return the operator's script modules, and those in ``imported`` that belong to ``packages`` or are not installed libraries."""
+    loaded = {name: sys.modules[name] for name in imported if sys.modules.get(name) and top_package(name) not in ALWAYS_SHARED}
+    # A package with an extension module cannot be imported twice, so it stays shared unless it is in ``packages``.
+    compiled = {top_package(name) for name, module in loaded.items() if _file(module).endswith(tuple(EXTENSION_SUFFIXES))}
+    private = {
+        top_package(name) for name, module in loaded.items() if top_package(name) in packages or not _is_installed(_import_root(module))
+    }
+    private -= compiled - packages
     scripts = [name for name in sys.modules.copy() if name.startswith(SCRIPT)]
-    return scripts + [name for name in found if top(name) in tops - (compiled - packages)]
+    return scripts + [name for name in loaded if top_package(name) in private]
 
 
-def _members(packages: set[str]) -> list[str]:
-    return [name for name in sys.modules.copy() if top(name) in packages] if packages else []
+def _imported_modules_of(packages: set[str]) -> list[str]:
+    return [name for name in sys.modules.copy() if top_package(name) in packages] if packages else []
 
 
 def _file(module: Any) -> str:
     return getattr(module, "__dict__", {}).get("__file__") or ""
 
 
-def _root(module: ModuleType) -> str:
+def _import_root(module: ModuleType) -> str:
     """The directory on ``sys.path`` in which a module was found; "" if it has no file."""
     if not _file(module):
         return ""
     parents = Path(os.path.realpath(_file(module))).parents
-    return str(parents[min(module.__name__.count(".") + ("__path__" in vars(module)), len(parents) - 1)])
+    is_package = "__path__" in vars(module)  # its __init__.py is one level deeper
+    depth = module.__name__.count(".") + is_package
+    return str(parents[min(depth, len(parents) - 1)])
 
 
 @lru_cache

@@ -1,4 +1,8 @@
-"""The base class of kopf operators and operator processes. They alternate with the simulation, and restart after a fault."""
+"""The base class of operators, whether they run in this interpreter (kopf) or as real processes.
+
+It alternates between the operator and the simulation, detects hot loops, and restarts an operator that exits after a fault. The
+``Supervisor`` is the part of a cluster that manages users' controllers.
+"""
 
 from collections.abc import Callable
 
@@ -38,10 +42,11 @@ class Operator(Controller):
     def _on_wakeup(self) -> None:
         if not self.gateway.is_open:
             return
-        if delay_ns := self.supervisor.throttle_ns():
+        delay_ns = self.supervisor.throttle_ns()
+        if delay_ns:
             self.kernel.after(delay_ns, self.wakeup.set)
             return
-        self._turns = _counted(self._turns, self.kernel.now_ns)
+        self._turns = _extend_streak(self._turns, self.kernel.now_ns)
         if self._turns[1] > TURNS_MAX:
             raise HotLoop(f"hot loop: {self.name} made {TURNS_MAX} round trips to the apiserver without a pause")
         self.turn()
@@ -49,15 +54,18 @@ class Operator(Controller):
             self._turns = (0, 0)
 
     def set_timer(self, time_ns: int | None, function: Callable[[], object] = bool) -> None:
-        """Replace the operator's one background timer."""
+        """Replace the operator's single timer, or cancel it if ``time_ns`` is None. The timer does not keep the cluster from being idle."""
         if self._timer is not None:
             self.kernel.cancel(self._timer)
         self._timer = None if time_ns is None else self.kernel.at(max(time_ns, self.kernel.now_ns), function, priority=PRIORITY_STANDING)
 
     def on_exit(self, how: str) -> None:
-        """Restart after an exit that a fault may have caused, as a Deployment would. Raises OperatorError for any other."""
+        """Handle an exit of the operator: restart it if a fault may have caused the exit, as a Deployment would.
+
+        Raises OperatorError if its first run exits without any fault, or if it keeps exiting without a new fault.
+        """
         fault_count = len(self.supervisor.faults.log) + self.disruption_count
-        self._exits = _counted(self._exits, fault_count)
+        self._exits = _extend_streak(self._exits, fault_count)
         if (not fault_count and self.start_count == 1) or self._exits[1] > EXITS_MAX:
             raise self.failure(how)
         self.supervisor.restart(self.name, RESTART_NS)
@@ -76,5 +84,6 @@ class Operator(Controller):
         self.last_error = "\n".join([*self.last_error.splitlines(), *output.splitlines()][-OUTPUT_LINES_MAX:])
 
 
-def _counted(streak: tuple[int, int], key: int) -> tuple[int, int]:
+def _extend_streak(streak: tuple[int, int], key: int) -> tuple[int, int]:
+    """Return the (key, count) pair ``streak`` with its count incremented, or (key, 1) if the key has changed."""
     return key, streak[1] + 1 if streak[0] == key else 1

@@ -1,4 +1,4 @@
-"""Passes what a kopf operator logs to its ``on_output``."""
+"""Captures the log records of kopf operators that run in this interpreter, and passes them to each operator's ``on_output`` callback."""
 
 import logging
 from collections.abc import Iterator
@@ -7,16 +7,16 @@ from contextlib import contextmanager
 from kubesim.process.current import current
 from kubesim.server.operators.kopf_runtime import KopfRuntime
 
-HANDLERS = "kopf.objects"  # the logger that handlers get
-CHATTER = ("kopf._", "aiohttp", "httpx")
+HANDLER_LOGGER = "kopf.objects"  # the logger that kopf passes to handlers
+NOISY_LOGGERS = ("kopf._", "aiohttp", "httpx")
 
 
 @contextmanager
 def captured_log() -> Iterator[None]:
-    """Capture until the end of the block. The outcomes of handlers are taken before an operator's own filters can drop them."""
-    handler, logger = _Others(logging.INFO), logging.getLogger(HANDLERS)
+    """Capture logs inside this block. Records of the handlers' logger are captured before an operator's filters can drop them."""
+    handler, logger = _RootHandler(logging.INFO), logging.getLogger(HANDLER_LOGGER)
     filters, level = logger.filters, logger.level
-    logger.filters = [_take, *filters]
+    logger.filters = [_capture, *filters]
     logger.setLevel(min(logger.getEffectiveLevel(), logging.INFO))  # the level of `kopf run`
     logging.root.addHandler(handler)
     try:
@@ -32,7 +32,8 @@ def _calling_operator() -> KopfRuntime | None:
     return runtime if isinstance(runtime, KopfRuntime) else None
 
 
-def _take(record: logging.LogRecord) -> bool:
+def _capture(record: logging.LogRecord) -> bool:
+    """Pass ``record`` to the operator whose thread logged it, if any. This is a logging filter that lets every record through."""
     operator = _calling_operator()
     if operator is not None and not operator.is_dead and record.levelno >= logging.INFO:
         reference = getattr(record, "k8s_ref", {})
@@ -45,16 +46,19 @@ def _take(record: logging.LogRecord) -> bool:
     return True
 
 
-class _Others(logging.Handler):
-    """Takes the operator's other loggers. For other threads it stands in for the last resort, which its presence turns off."""
+class _RootHandler(logging.Handler):
+    """Captures an operator's records from all other loggers.
+
+    A handler on the root logger disables ``logging.lastResort``, so this one calls it for threads that belong to no operator.
+    """
 
     def emit(self, record: logging.LogRecord) -> None:
         if _calling_operator() is None:
             last_resort = logging.lastResort
             if last_resort is not None and record.levelno >= last_resort.level and not self._has_other_handler(record.name):
                 last_resort.handle(record)
-        elif record.name != HANDLERS and not _is_chatter(record):
-            _take(record)
+        elif record.name != HANDLER_LOGGER and not _is_noise(record):
+            _capture(record)
 
     def _has_other_handler(self, name: str) -> bool:
         logger: logging.Logger | None = logging.getLogger(name)
@@ -63,7 +67,9 @@ class _Others(logging.Handler):
         return logger is not None
 
 
-def _is_chatter(record: logging.LogRecord) -> bool:
-    if record.name == "asyncio" and str(record.msg).startswith("Unclosed "):  # from the collector, perhaps about an earlier run
+def _is_noise(record: logging.LogRecord) -> bool:
+    if record.name == "asyncio" and str(record.msg).startswith("Unclosed "):  # from garbage collection, perhaps about an earlier run
         return True
-    return record.name.startswith(CHATTER) and (record.levelno < logging.WARNING or str(record.msg).startswith("OS signals are ignored"))
+    return record.name.startswith(NOISY_LOGGERS) and (
+        record.levelno < logging.WARNING or str(record.msg).startswith("OS signals are ignored")
+    )

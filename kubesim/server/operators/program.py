@@ -1,4 +1,4 @@
-"""What ``kopf run`` is told: files, modules and namespaces."""
+"""Describes and loads the code of a kopf operator. ``Program`` holds the arguments of ``kopf run``: files, modules and namespaces."""
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -8,7 +8,7 @@ from importlib.util import find_spec, module_from_spec, spec_from_loader
 from pathlib import Path
 
 Source = str | Path | Callable[[], object]
-SCRIPT = "__kopf_script_"
+SCRIPT = "__kopf_script_"  # the prefix of the module names under which operator files are executed
 
 
 class Program:
@@ -19,7 +19,7 @@ class Program:
     """
 
     def __init__(self, sources: Sequence[Source], namespaces: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
-        self.sources = [each if callable(each) else _find(each) for each in sources]
+        self.sources = [each if callable(each) else _resolve_source(each) for each in sources]
         self.namespaces = [namespaces] if isinstance(namespaces, str) else [*namespaces]
         self.env = {name: str(value) for name, value in (env or {}).items()}
         self.directories = [str(each.parent) for each in self.sources if isinstance(each, Path)]
@@ -36,7 +36,8 @@ class Program:
                 source()
 
 
-def _find(source: str | Path) -> str | Path:
+def _resolve_source(source: str | Path) -> str | Path:
+    """Return the absolute path of ``source`` if it is a file, or its name if it is an importable module."""
     if Path(source).is_file():
         return Path(source).resolve()
     parts = source.split(".") if isinstance(source, str) and not source.endswith(".py") else [""]

@@ -1,4 +1,8 @@
-"""The kopf operator of a served cluster, whose test may wait for it in virtual time or in real time."""
+"""Runs a kopf operator against a cluster that is served over HTTP, as by the ``kubesim`` pytest fixture.
+
+A test may wait for such an operator by advancing virtual time, or by sleeping in real time while the cluster's clock is paused. The
+operator makes progress either way.
+"""
 
 import asyncio
 import time
@@ -23,15 +27,16 @@ BACKOFFS = (0.01, 0.02, 0.05, 0.1, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2)
 POLL_NS = 10 * MILLISECOND
 GRACE_NS = 100 * MILLISECOND  # shorter pauses of the test do not count, so that a test in virtual time stays deterministic
 STALL_SECONDS, STALL_CPU_SECONDS = 0.5, 0.01  # a handler that uses less CPU waits for something outside the cluster
-EXACT_SHORT_TIMERS = 100
+EXACT_SHORT_TIMERS = 100  # so many short timers in a row fire on time; after that, each delay is doubled once more than the last
 SHORT_TIMER_NS_MAX = 60 * SECOND
 
 
 class ServedKopf(KopfOperator):
-    """Its clock is the cluster's, plus the real time for which that has been paused. Its default back-offs are short.
+    """A kopf operator with short default back-offs. Its clock is the cluster's, plus the real time for which that clock has been paused.
 
-    A server that follows the wall clock or waits for a disk or etcd cannot answer inside a kernel event. The requests are then
-    passed to its event loop, and the cluster's clock does not wait for the operator.
+    Normally it runs in lockstep with the cluster: its requests are served inside simulation events. That is impossible if the server
+    follows the wall clock or has a data directory. The requests are then passed to the server's event loop, and the cluster's clock does
+    not wait for the operator.
     """
 
     def __init__(self, process: Process, user: str, program: Program) -> None:
@@ -39,20 +44,20 @@ class ServedKopf(KopfOperator):
         super().__init__(supervisor, supervisor.free_name(None, user), program, READY_SECONDS_MAX, process.app)
         self._driver = process.guest
         self._server_loop = asyncio.get_running_loop()
-        self.is_in_step = isinstance(process.guest, Stepped) and not process.flags.data_dir
-        if not self.is_in_step:
+        self.is_in_lockstep = isinstance(process.guest, Stepped) and not process.flags.data_dir
+        if not self.is_in_lockstep:
             self.gateway.serve = self._serve_in_server_loop
         self.is_stopping = False
         self.error: OperatorError | None = None
-        self._polled = time.monotonic_ns(), self.kernel.now_ns
-        self._paused_ns = 0
+        self._last_poll = time.monotonic_ns(), self.kernel.now_ns  # (real time, cluster time)
+        self._paused_ns = 0  # the real time for which the cluster's clock has been paused
         self._short_timers = _ShortTimers()
-        self._active = time.monotonic(), time.process_time()
+        self._last_activity = time.monotonic(), time.process_time()  # (real seconds, CPU seconds)
 
     def _new_runtime(self) -> KopfRuntime:
         runtime = super()._new_runtime()
         runtime.is_stalled = self._is_stalled
-        if not self.is_in_step:
+        if not self.is_in_lockstep:
             runtime.silence_seconds = 0.001
         return runtime
 
@@ -81,23 +86,25 @@ class ServedKopf(KopfOperator):
         self._driver.wake()
 
     def poll(self) -> None:
-        """From now on, serve the operator's timers and real sockets while the cluster's clock is paused."""
+        """Keep the operator's timers and real sockets running while the cluster's clock is paused. This reschedules itself."""
         if self not in self.supervisor.controllers.values():
             return
         self._server_loop.call_later(POLL_NS / SECOND, self.poll)
         if isinstance(self._driver, Stepped):
-            self._count_pause()
-        if self._paused_ns or not self.is_in_step:
+            self._add_paused_time()
+        if self._paused_ns or not self.is_in_lockstep:
             self._wake()
 
-    def _count_pause(self) -> None:
-        before, self._polled = self._polled, (time.monotonic_ns(), self.kernel.now_ns)
-        moved_ns = self._polled[1] - before[1]
-        behind_ns = self._polled[0] - before[0] - moved_ns
+    def _add_paused_time(self) -> None:
+        """Advance the operator's clock by the real time since the last poll, if the cluster's clock has been paused long enough."""
+        last_real_ns, last_cluster_ns = self._last_poll
+        real_ns, cluster_ns = self._last_poll = time.monotonic_ns(), self.kernel.now_ns
+        moved_ns = cluster_ns - last_cluster_ns
+        behind_ns = real_ns - last_real_ns - moved_ns
         # One long call into the server counts as one poll.
         self._paused_ns = self._paused_ns + min(behind_ns, POLL_NS) if moved_ns < POLL_NS else 0
         if self._paused_ns > GRACE_NS:
-            self._lead_ns += max(behind_ns, 0) // MICROSECOND * MICROSECOND
+            self._clock_lead_ns += max(behind_ns, 0) // MICROSECOND * MICROSECOND
             self._short_timers = _ShortTimers()
 
     def has_started(self, deadline: float) -> bool:
@@ -111,7 +118,10 @@ class ServedKopf(KopfOperator):
         return False
 
     def has_stopped(self, deadline: float) -> bool:
-        """Take one step towards a regular exit, with cleanup handlers. Timers are skipped; the cluster's clock stays where it is."""
+        """Take one step of a graceful shutdown, which runs the cleanup handlers, and return whether the operator has stopped.
+
+        The operator's clock skips ahead to its timers, while the cluster's clock stays where it is.
+        """
         runtime, gateway = self.runtime, self.gateway
         if runtime is None or not gateway.is_open:
             return True
@@ -122,21 +132,21 @@ class ServedKopf(KopfOperator):
         if not self.run_round(runtime) or runtime.exit is not None or time.monotonic() > deadline:
             self.kill()
             return True
-        if not self.is_in_step:
-            self._lead_ns += POLL_NS
+        if not self.is_in_lockstep:
+            self._clock_lead_ns += POLL_NS
         elif not gateway.waiting:
             runtime.skip_to_next_timer()
         return False
 
     @property
     def waits_in_real_time(self) -> bool:
-        """Whether a handler is blocked on something that the cluster's clock cannot bring about."""
+        """Whether the operator may need real time to make progress, so that advancing the cluster's clock is not enough."""
         threads = [] if self.runtime is None else self.runtime.threads
-        return not self.is_in_step or any(each.is_detached and each.is_running for each in threads)
+        return not self.is_in_lockstep or any(each.is_detached and each.is_running for each in threads)
 
     def turn(self) -> None:
-        """Answer the requests of the last round, and run the next."""
-        self._active = time.monotonic(), time.process_time()
+        """Serve the operator's pending requests and run it until it blocks. An OperatorError is saved for ``check``."""
+        self._last_activity = time.monotonic(), time.process_time()
         try:
             if not self.is_stopping:
                 super().turn()
@@ -151,19 +161,20 @@ class ServedKopf(KopfOperator):
 
     def _is_stalled(self) -> bool:
         """Whether to stop waiting for a blocked handler: it may be waiting for the test, which is waiting for the server."""
-        now = time.monotonic(), time.process_time()
-        is_working = now[1] - self._active[1] > STALL_CPU_SECONDS
-        is_stalled = not is_working and now[0] - self._active[0] > STALL_SECONDS
+        real_seconds, cpu_seconds = time.monotonic(), time.process_time()
+        last_real_seconds, last_cpu_seconds = self._last_activity
+        is_working = cpu_seconds - last_cpu_seconds > STALL_CPU_SECONDS
+        is_stalled = not is_working and real_seconds - last_real_seconds > STALL_SECONDS
         if is_working or is_stalled:
-            self._active = now
+            self._last_activity = real_seconds, cpu_seconds
         return is_stalled
 
-    def _follow_timers(self, runtime: KopfRuntime) -> None:
-        if self.is_in_step:
-            super()._follow_timers(runtime)
+    def _schedule_next_timer(self, runtime: KopfRuntime) -> None:
+        if self.is_in_lockstep:
+            super()._schedule_next_timer(runtime)
 
-    def _own_timers(self, runtime: KopfRuntime) -> list[int]:
-        return self._short_timers.spaced(super()._own_timers(runtime), self.kernel.now_ns)
+    def _operator_timers(self, runtime: KopfRuntime) -> list[int]:
+        return self._short_timers.delayed(super()._operator_timers(runtime), self.kernel.now_ns)
 
 
 def _in_loop(loop: asyncio.AbstractEventLoop, work: Any) -> Awaitable[Any]:
@@ -174,20 +185,25 @@ class _ShortTimers:
     """Slows down a long chain of timers under a second: a handler that always fails would be retried 72,000 times in a virtual hour."""
 
     def __init__(self) -> None:
-        self._actual: dict[tuple[int, int], int] = {}  # when a timer is due, and its number among those due then -> when it fires
-        self._count = 0  # of the instants in the chain
-        self._last_ns = self._end_ns = 0
+        self._fire_times_ns: dict[tuple[int, int], int] = {}  # (due time, number among the timers due then) -> when it fires
+        self._chain_length = 0  # the number of distinct times at which the current chain has set timers
+        self._last_ns = 0  # when the last short timer was set
+        self._end_ns = 0  # when the last short timer fires; the chain ends if no new one is set by then
 
-    def spaced(self, timers: list[int], now_ns: int) -> list[int]:
+    def delayed(self, timers: list[int], now_ns: int) -> list[int]:
+        """Return when each of ``timers`` is to fire. A timer keeps the time that it was first given."""
         keys = [(due_ns, number) for due_ns, count in Counter(timers).items() for number in range(count)]
-        self._actual = {key: self._actual.get(key) or self._place(key[0], now_ns) for key in keys}
-        return [*self._actual.values()]
+        self._fire_times_ns = {key: self._fire_times_ns.get(key) or self._fire_time_ns(key[0], now_ns) for key in keys}
+        return [*self._fire_times_ns.values()]
 
-    def _place(self, due_ns: int, now_ns: int) -> int:
+    def _fire_time_ns(self, due_ns: int, now_ns: int) -> int:
         if due_ns - now_ns >= SECOND - MILLISECOND:
             return due_ns
-        self._count = 0 if now_ns > self._end_ns else self._count + (now_ns != self._last_ns)
-        doublings = min(max(self._count - EXACT_SHORT_TIMERS, 0), 32)
+        if now_ns > self._end_ns:
+            self._chain_length = 0
+        elif now_ns != self._last_ns:
+            self._chain_length += 1
+        doublings = min(max(self._chain_length - EXACT_SHORT_TIMERS, 0), 32)
         due_ns = now_ns + min((due_ns - now_ns) << doublings, SHORT_TIMER_NS_MAX)
         self._last_ns, self._end_ns = now_ns, max(self._end_ns, due_ns)
         return due_ns

@@ -1,7 +1,7 @@
-"""The apiserver's calls to the webhook servers of a kopf operator.
+"""Delivers the apiserver's webhook calls to the webhook servers of a kopf operator that runs in this interpreter.
 
-They go through TLS and HTTP, but over a socket pair and on the operator's own loop. So they take none of the cluster's time, need no
-name to resolve, and cannot reach another test's operator on the same port.
+The calls use TLS and HTTP, but over a socket pair and on the operator's event loop. They therefore take no virtual time, need no DNS
+lookup, and cannot reach another test's operator on the same port.
 """
 
 import asyncio
@@ -24,38 +24,42 @@ if TYPE_CHECKING:
 
 
 class OperatorWebhooks(Interposed):
-    """Answers the calls that are for a port of the operator."""
+    """Handles the webhook calls that are addressed to a port of the operator, and passes all other calls on to ``others``."""
 
     def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
         super().__init__(server)
         self._operator = operator
 
-    def _port(self, question: Question) -> int | None:
-        """The operator's port that a question is for."""
+    def _operator_port(self, request: Question) -> int | None:
+        """Return the port of the operator that ``request`` is addressed to, or None."""
         runtime = self._operator.runtime
-        if runtime is None or runtime.is_dead or not runtime.listeners or self.others.knows(question):
+        if runtime is None or runtime.is_dead or not runtime.listeners or self.others.knows(request):
             return None
-        ports = [urlsplit(question.url).port or 443]
-        if question.service is not None:
-            service = self._server.peek("services", *question.service[:2]) or {"spec": {}}
-            ports = [each.get("targetPort") for each in service["spec"].get("ports", ()) if each["port"] == question.service[2]]
+        ports = [urlsplit(request.url).port or 443]
+        if request.service is not None:
+            namespace, name, service_port = request.service[:3]
+            service = self._server.peek("services", namespace, name) or {"spec": {}}
+            ports = [each.get("targetPort") for each in service["spec"].get("ports", ()) if each["port"] == service_port]
         return next((port for port in ports if port in runtime.listeners), None)
 
-    def ask(self, question: Question) -> Reply | None:
-        """Run the operator until it has answered. None if waiting here would keep the operator's own requests from being served."""
-        port, operator = self._port(question), self._operator
+    def ask(self, request: Question) -> Reply | None:
+        """Send ``request``, run the operator until it has replied, and return the reply.
+
+        Return None if waiting here would keep the operator's own requests from being served. The caller must then use ``ask_later``.
+        """
+        port, operator = self._operator_port(request), self._operator
         if port is None or operator.runtime is None:
-            return self.others.ask(question)
+            return self.others.ask(request)
         if (
             operator.runtime.is_in_round
             or operator.gateway.loop.is_running()
-            or (operator.gateway.app.is_handling and not operator.is_in_step)
+            or (operator.gateway.app.is_handling and not operator.is_in_lockstep)
         ):
             return None
         runtime = operator.runtime
         replies: list[Reply] = []
-        end_ns = runtime.clock.now_ns() + question.timeout_ns
-        self._send(runtime, question, port, replies.append)
+        end_ns = runtime.clock.now_ns() + request.timeout_ns
+        self._send(runtime, request, port, replies.append)
         while not replies and operator.runtime is runtime and operator.gateway.is_open and runtime.exit is None:
             operator.gateway.release()
             if not operator.run_round(runtime) or runtime.main.is_running or runtime.is_suspended:
@@ -66,11 +70,11 @@ class OperatorWebhooks(Interposed):
                 runtime.skip_to_next_timer(end_ns)
         return replies[0] if replies else Reply(failure=DEADLINE)
 
-    def ask_later(self, question: Question, done: Done) -> None:
-        """Post the question; ``done`` gets the answer within its timeout."""
-        port, operator = self._port(question), self._operator
+    def ask_later(self, request: Question, done: Done) -> None:
+        """Send ``request`` without waiting. ``done`` gets the reply, or a failure once the request's timeout has passed."""
+        port, operator = self._operator_port(request), self._operator
         if port is None or operator.runtime is None:
-            self.others.ask_later(question, done)
+            self.others.ask_later(request, done)
             return
         pending = [done]
 
@@ -80,23 +84,27 @@ class OperatorWebhooks(Interposed):
                 pending.pop()(reply)
                 operator.wakeup.set()
 
-        timer = operator.kernel.after(question.timeout_ns, finish, Reply(failure=DEADLINE))  # a blocked loop runs no timers
-        self._send(operator.runtime, question, port, lambda reply: operator.gateway.loop.call_soon_threadsafe(finish, reply))
+        # The timeout is a timer of the simulation, because the operator's loop runs no timers while a handler blocks it.
+        timer = operator.kernel.after(request.timeout_ns, finish, Reply(failure=DEADLINE))
+        self._send(operator.runtime, request, port, lambda reply: operator.gateway.loop.call_soon_threadsafe(finish, reply))
 
-    def _send(self, runtime: KopfRuntime, question: Question, port: int, done: Done) -> None:
+    def _send(self, runtime: KopfRuntime, request: Question, port: int, done: Done) -> None:
         async def call() -> None:
             dial = partial(_connect, runtime.loop, port)
-            done(await post(question, lambda: prepare(question, ("", port), dial, checks_time=False)))
+            done(await post(request, lambda: prepare(request, ("", port), dial, checks_time=False)))
 
         runtime.loop.call_soon_threadsafe(lambda: runtime.loop.spawn(call()))
         self._operator.wakeup.set()
 
 
-async def _connect(loop: ProcessLoop, own_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None) -> Connection:
-    if host or port != own_port:
+async def _connect(
+    loop: ProcessLoop, operator_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None
+) -> Connection:
+    if host or port != operator_port:
         raise Refused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
-    near, far = socket.socketpair()
+    client_socket, server_socket = socket.socketpair()
     factory, server_context = loop.runtime.listeners[port]
-    accepted = loop.spawn(loop.connect_accepted_socket(factory, far, ssl=server_context))
-    accepted.add_done_callback(lambda task: task.cancelled() or task.exception())  # the client reports a failed handshake
-    return await asyncio.open_connection(sock=near, ssl=context, server_hostname=name)
+    accepted = loop.spawn(loop.connect_accepted_socket(factory, server_socket, ssl=server_context))
+    # Mark the exception as retrieved. The client side reports a failed handshake.
+    accepted.add_done_callback(lambda task: task.cancelled() or task.exception())
+    return await asyncio.open_connection(sock=client_socket, ssl=context, server_hostname=name)

@@ -1,4 +1,4 @@
-"""A strategy for faults that fit a given cluster."""
+"""A hypothesis strategy for faults that apply to the components, hosts, nodes and Pods of a given cluster."""
 
 from collections.abc import Collection
 from typing import Any
@@ -14,8 +14,8 @@ from kubesim.types import Object
 Table = dict[str, dict[str, st.SearchStrategy[Any]]]  # kind -> the strategies of its parameters
 NODE_KINDS = ("fail-node", "shutdown-node", "lose-lease", "disk-pressure", "memory-pressure")
 API_KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CONCURRENT, api.CRASH_BEFORE, api.CRASH_AFTER, api.DELAY_EVENT, api.COALESCE)
-SHORT = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
-LONG = st.integers(1, 400).map("{}s".format)  # may outlast the toleration of an unreachable node
+SHORT_DURATIONS = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
+LONG_DURATIONS = st.integers(1, 400).map("{}s".format)  # may outlast the toleration of an unreachable node
 
 
 def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
@@ -23,12 +23,14 @@ def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchS
 
     ``kinds`` restricts them; the strategy is empty if none of these fits.
     """
-    table = _of_components(cluster) | _of_hosts(cluster) | _of_nodes(cluster) | _of_pods(cluster)
-    chosen = [{"kind": st.just(kind), "duration": SHORT, **each} for kind, each in table.items() if kinds is None or kind in kinds]
-    return st.one_of([st.fixed_dictionaries(each).flatmap(lambda fault: _placed(cluster, fault)) for each in chosen])
+    table = _component_faults(cluster) | _host_faults(cluster) | _node_faults(cluster) | _pod_faults(cluster)
+    allowed = {kind: parameters for kind, parameters in table.items() if kinds is None or kind in kinds}
+    chosen = [{"kind": st.just(kind), "duration": SHORT_DURATIONS, **parameters} for kind, parameters in allowed.items()]
+    return st.one_of([st.fixed_dictionaries(each).flatmap(lambda fault: _with_location(cluster, fault)) for each in chosen])
 
 
-def _placed(cluster: Cluster, fault: Object) -> st.SearchStrategy[Object]:
+def _with_location(cluster: Cluster, fault: Object) -> st.SearchStrategy[Object]:
+    """Complete a fault with the node or host that its component runs on, or with the other end of the link that it cuts."""
     if fault.get("component") == "kubelet":
         return st.sampled_from([{**fault, "node": name} for name in cluster.parts.kubelets.nodes])
     hosts = [name for name, host in (cluster.parts.hosts or {}).items() if fault.get("component") in host.processes]
@@ -37,19 +39,22 @@ def _placed(cluster: Cluster, fault: Object) -> st.SearchStrategy[Object]:
     return st.sampled_from([{**fault, "host": name} for name in hosts] or [fault])
 
 
-def _of_components(cluster: Cluster) -> Table:
-    own, built_in = list(cluster.supervisor.controllers), [*CONTROL_PLANE, *(["kubelet"] if cluster.parts.kubelets.nodes else [])]
+def _component_faults(cluster: Cluster) -> Table:
+    user_controllers = list(cluster.supervisor.controllers)
+    built_in = [*CONTROL_PLANE, *(["kubelet"] if cluster.parts.kubelets.nodes else [])]
     table: Table = {
-        "crash": {"component": st.sampled_from([*own, *built_in])},
+        "crash": {"component": st.sampled_from([*user_controllers, *built_in])},
         "pause": {"component": st.sampled_from(built_in)},
         "lose-quorum": {"seed": st.integers(0, 9)},
     }
-    for kind in API_KINDS if own else ():
-        table[kind] = {"user": st.sampled_from(own), "after": st.integers(0, 3), "times": st.integers(1, 2), "delay": SHORT}
+    if user_controllers:
+        users = st.sampled_from(user_controllers)
+        for kind in API_KINDS:
+            table[kind] = {"user": users, "after": st.integers(0, 3), "times": st.integers(1, 2), "delay": SHORT_DURATIONS}
     return table
 
 
-def _of_hosts(cluster: Cluster) -> Table:
+def _host_faults(cluster: Cluster) -> Table:
     if cluster.parts.hosts is None:
         return {}
     host = {"host": st.sampled_from(list(cluster.hosts))}
@@ -57,23 +62,23 @@ def _of_hosts(cluster: Cluster) -> Table:
     return table | {"slow-host": {**host, "latency": st.just("80ms")}, "cut-link": {**host, "oneWay": st.booleans()}}
 
 
-def _of_nodes(cluster: Cluster) -> Table:
+def _node_faults(cluster: Cluster) -> Table:
     if not cluster.parts.kubelets.nodes:
         return {}
     names = st.sampled_from(list(cluster.parts.kubelets.nodes))
-    node = {"node": names, "duration": LONG}
+    node = {"node": names, "duration": LONG_DURATIONS}
     return {
         **dict.fromkeys(NODE_KINDS, node),
         "flap-node": {**node, "down": st.just("50s"), "up": st.just("15s")},
         "slow-disk": {**node, "factor": st.integers(2, 20)},
-        "partition": {"nodes": st.lists(names, min_size=1, max_size=2, unique=True), "duration": LONG},
-        "image-pull-error": {"image": st.just("*"), "duration": LONG},
+        "partition": {"nodes": st.lists(names, min_size=1, max_size=2, unique=True), "duration": LONG_DURATIONS},
+        "image-pull-error": {"image": st.just("*"), "duration": LONG_DURATIONS},
     }
 
 
-def _of_pods(cluster: Cluster) -> Table:
+def _pod_faults(cluster: Cluster) -> Table:
     selectors = sorted({f"{key}={value}" for pod in cluster.objects("pods") for key, value in meta.labels_of(pod).items()})
     if not selectors:
         return {}
-    pods = {"selector": st.sampled_from(selectors), "duration": LONG}
+    pods = {"selector": st.sampled_from(selectors), "duration": LONG_DURATIONS}
     return {"crash-loop": pods, "oom": pods, "kill-pods": {**pods, "count": st.integers(1, 3)}}

@@ -1,4 +1,4 @@
-"""Strategies for nodes, Pods and workloads. Every drawn object is valid, and each shrinks to the plainest of its kind."""
+"""Hypothesis strategies for nodes, Pods and workloads. Every generated object is valid, and shrinks to the simplest of its kind."""
 
 from typing import Any
 
@@ -19,7 +19,7 @@ NAMES = st.text("abcdefgh", min_size=1, max_size=4)
 REPLICAS = st.integers(0, 4)
 
 
-def _any(*values: Any) -> st.SearchStrategy[Any]:
+def _one_of(*values: Any) -> st.SearchStrategy[Any]:
     return st.sampled_from(values)
 
 
@@ -34,28 +34,31 @@ def rollouts() -> st.SearchStrategy[Object | None]:
 
 def nodes(names: Names = NAMES) -> Objects:
     """Nodes of several sizes in three zones, labelled ``disk: ssd`` or ``hdd``, some with the taint ``dedicated``."""
-    labels = st.fixed_dictionaries({ZONE: _any("zone-a", "zone-b", "zone-c"), "disk": _any("ssd", "hdd")})
-    taints = st.lists(_any("PreferNoSchedule", "NoSchedule", "NoExecute").map(lambda how: {"key": "dedicated", "effect": how}), max_size=1)
-    return st.builds(builders.node, names, labels=labels, taints=taints, cpu=_any("4", "1", "16"), memory=_any("16Gi", "2Gi", "64Gi"))
+    labels = st.fixed_dictionaries({ZONE: _one_of("zone-a", "zone-b", "zone-c"), "disk": _one_of("ssd", "hdd")})
+    taints = st.lists(
+        _one_of("PreferNoSchedule", "NoSchedule", "NoExecute").map(lambda effect: {"key": "dedicated", "effect": effect}), max_size=1
+    )
+    return st.builds(builders.node, names, labels=labels, taints=taints, cpu=_one_of("4", "1", "16"), memory=_one_of("16Gi", "2Gi", "64Gi"))
 
 
 def _constraints(labels: Object) -> Objects:
-    term = {"labelSelector": st.just({"matchLabels": labels}), "topologyKey": _any(HOSTNAME, ZONE)}
-    spread = st.fixed_dictionaries({**term, "maxSkew": st.integers(1, 2), "whenUnsatisfiable": _any("ScheduleAnyway", "DoNotSchedule")})
+    """Draw optional scheduling constraints for the spec of a Pod with ``labels``."""
+    term = {"labelSelector": st.just({"matchLabels": labels}), "topologyKey": _one_of(HOSTNAME, ZONE)}
+    spread = st.fixed_dictionaries({**term, "maxSkew": st.integers(1, 2), "whenUnsatisfiable": _one_of("ScheduleAnyway", "DoNotSchedule")})
     required = st.fixed_dictionaries(term).map(lambda each: {"requiredDuringSchedulingIgnoredDuringExecution": [each]})
     return _optional(
-        nodeSelector=st.fixed_dictionaries({"disk": _any("ssd", "hdd")}),
+        nodeSelector=st.fixed_dictionaries({"disk": _one_of("ssd", "hdd")}),
         tolerations=st.builds(lambda: [{"key": "dedicated", "operator": "Exists"}]),
         topologySpreadConstraints=spread.map(lambda each: [each]),
-        affinity=st.dictionaries(_any("podAntiAffinity", "podAffinity"), required, min_size=1, max_size=1),
+        affinity=st.dictionaries(_one_of("podAntiAffinity", "podAffinity"), required, min_size=1, max_size=1),
     )
 
 
 @st.composite
 def _templates(draw: st.DrawFn, app: str, constraints: bool, restarts: tuple[str, ...] = ("Always",)) -> Object:
-    extra = draw(_optional(terminationGracePeriodSeconds=_any(30, 1, 60))) | (draw(_constraints({"app": app})) if constraints else {})
-    sizes = {"cpu": draw(_any("100m", "250m", "1")), "memory": draw(_any("64Mi", "256Mi", "1Gi"))}
-    pod = builders.pod(image=draw(_any(*IMAGES)), restartPolicy=draw(_any(*restarts)), **sizes, **extra)
+    extra = draw(_optional(terminationGracePeriodSeconds=_one_of(30, 1, 60))) | (draw(_constraints({"app": app})) if constraints else {})
+    sizes = {"cpu": draw(_one_of("100m", "250m", "1")), "memory": draw(_one_of("64Mi", "256Mi", "1Gi"))}
+    pod = builders.pod(image=draw(_one_of(*IMAGES)), restartPolicy=draw(_one_of(*restarts)), **sizes, **extra)
     return {"metadata": {"labels": {"app": app}}, "spec": pod["spec"]}
 
 
@@ -66,49 +69,51 @@ def _object(version: str, kind: str, name: str, spec: Object, **metadata: Any) -
 @st.composite
 def pods(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
     """Pods of the apps ``web`` and ``db``; with ``constraints`` also node selectors, tolerations, affinity and topology spread."""
-    template = draw(_templates(draw(_any("web", "db")), constraints))
+    template = draw(_templates(draw(_one_of("web", "db")), constraints))
     return _object("v1", "Pod", draw(names), template["spec"], **template["metadata"])
 
 
 @st.composite
-def _selecting(draw: st.DrawFn, kind: str, names: Names, constraints: bool, **fields: st.SearchStrategy[Any]) -> Object:
-    name, is_legacy = draw(names), kind == "ReplicationController"
+def _workload(draw: st.DrawFn, kind: str, names: Names, constraints: bool, **fields: st.SearchStrategy[Any]) -> Object:
+    """Draw a workload of ``kind`` whose selector matches its Pod template. ``fields`` are strategies for spec fields; None omits one."""
+    name = draw(names)
+    is_legacy = kind == "ReplicationController"
     labels = {"app": f"{kind.lower()}-{name}"[:63].rstrip("-.")}
     spec = {"selector": labels if is_legacy else {"matchLabels": labels}, "template": draw(_templates(labels["app"], constraints))}
-    drawn = draw(st.fixed_dictionaries({**fields, "minReadySeconds": _any(None, 5)}))
+    drawn = draw(st.fixed_dictionaries({**fields, "minReadySeconds": _one_of(None, 5)}))
     return _object("v1" if is_legacy else "apps/v1", kind, name, spec | {key: each for key, each in drawn.items() if each is not None})
 
 
 def deployments(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
     """Deployments."""
-    return _selecting("Deployment", names, constraints, replicas=replicas, strategy=rollouts())
+    return _workload("Deployment", names, constraints, replicas=replicas, strategy=rollouts())
 
 
 def replica_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
     """ReplicaSets."""
-    return _selecting("ReplicaSet", names, constraints, replicas=replicas)
+    return _workload("ReplicaSet", names, constraints, replicas=replicas)
 
 
 def replication_controllers(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
     """ReplicationControllers."""
-    return _selecting("ReplicationController", names, constraints, replicas=replicas)
+    return _workload("ReplicationController", names, constraints, replicas=replicas)
 
 
 def stateful_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
     """StatefulSets."""
-    return _selecting("StatefulSet", names, constraints, replicas=replicas, podManagementPolicy=_any(None, "Parallel"))
+    return _workload("StatefulSet", names, constraints, replicas=replicas, podManagementPolicy=_one_of(None, "Parallel"))
 
 
 def daemon_sets(names: Names = NAMES, *, constraints: bool = False) -> Objects:
     """DaemonSets."""
-    return _selecting("DaemonSet", names, constraints, updateStrategy=_any(None, {"type": "OnDelete"}, builders.rolling(1, 0)))
+    return _workload("DaemonSet", names, constraints, updateStrategy=_one_of(None, {"type": "OnDelete"}, builders.rolling(1, 0)))
 
 
 @st.composite
 def jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
     """Jobs."""
     spec = {"completions": draw(st.integers(1, 4)), "template": draw(_templates("job", constraints, ("Never", "OnFailure")))}
-    extra = _optional(parallelism=st.integers(1, 3), backoffLimit=st.integers(0, 3), completionMode=_any("Indexed"))
+    extra = _optional(parallelism=st.integers(1, 3), backoffLimit=st.integers(0, 3), completionMode=_one_of("Indexed"))
     return _object("batch/v1", "Job", draw(names), spec | draw(extra))
 
 
@@ -116,8 +121,8 @@ def jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) ->
 def cron_jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
     """CronJobs. A cluster does not converge until they are suspended."""
     job = draw(jobs(names, constraints=constraints))
-    spec = {"schedule": draw(_any("@hourly", "*/5 * * * *", "* * * * *")), "jobTemplate": {"spec": job["spec"]}}
-    return _object("batch/v1", "CronJob", job["metadata"]["name"], spec | draw(_optional(concurrencyPolicy=_any("Forbid", "Replace"))))
+    spec = {"schedule": draw(_one_of("@hourly", "*/5 * * * *", "* * * * *")), "jobTemplate": {"spec": job["spec"]}}
+    return _object("batch/v1", "CronJob", job["metadata"]["name"], spec | draw(_optional(concurrencyPolicy=_one_of("Forbid", "Replace"))))
 
 
 def workloads(names: Names = NAMES, *, constraints: bool = False) -> Objects:

@@ -1,4 +1,4 @@
-"""Strategies for faults that fit a given quorum."""
+"""Hypothesis strategies for faults of a ``Quorum``, a simulated etcd cluster, and of the client functions started with its ``spawn``."""
 
 from collections.abc import Collection
 from functools import lru_cache
@@ -15,7 +15,7 @@ KINDS = (
     "pause-host", "fail-host", "isolate-host", "slow-host", "partition-members", "cut-link", "lose-quorum", "slow-etcd-disk", "lossy-links",
     "drift-clock",
 )  # fmt: skip
-SHORT = ("3s", "500ms")  # longer and shorter than an election timeout
+SHORT_DURATIONS = ("3s", "500ms")  # longer and shorter than an election timeout
 LONG_SECONDS_MIN, LONG_SECONDS_MAX = 10, 600
 BEYOND_LEASE_SECONDS = 5  # for the lease to be revoked, and for another client to act on that
 LATENCIES = ("3s", "300ms", "20ms")
@@ -26,68 +26,70 @@ Table = list[tuple[str, list[Object]]]  # each kind with all its sets of paramet
 def quorum_faults(quorum: Quorum, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
     """Arguments for ``quorum.inject(**fault)`` that hit the members or their network.
 
-    Each fault ends; a third of them outlast the longest lease of up to ten minutes. ``kinds`` restricts them.
+    Each fault ends by itself. A third of them last longer than any existing lease with a TTL of up to ten minutes. ``kinds`` restricts
+    the kinds of faults.
     """
     functions = tuple(process.name for process in quorum.processes)
-    return _of_members(tuple(quorum.members), functions, _chosen(kinds), _long_seconds(quorum))
+    return _member_faults(tuple(quorum.members), functions, _allowed_kinds(kinds), _long_seconds(quorum))
 
 
 def process_faults(quorum: Quorum, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
     """Like ``quorum_faults``, for the spawned functions. The strategy is empty if there are none, or if none of ``kinds`` fits."""
-    return _of_functions(tuple(process.name for process in quorum.processes), _chosen(kinds), _long_seconds(quorum))
+    return _function_faults(tuple(process.name for process in quorum.processes), _allowed_kinds(kinds), _long_seconds(quorum))
 
 
-def _chosen(kinds: Collection[str] | None) -> Names:
+def _allowed_kinds(kinds: Collection[str] | None) -> Names:
     return KINDS if kinds is None else tuple(kinds)
 
 
 def _long_seconds(quorum: Quorum) -> int:
-    """Long enough to outlast the leases that exist now."""
+    """Return a duration that outlasts the existing leases, ignoring those with a TTL above ``LONG_SECONDS_MAX``."""
     environment = quorum._environment
-    leases = (lease for place in environment.places for lease in environment.etcd.member(place).state.leases.by_id.values())
+    leases = (lease for address in environment.places for lease in environment.etcd.member(address).state.leases.by_id.values())
     longest = max((lease.ttl_seconds for lease in leases if lease.ttl_seconds <= LONG_SECONDS_MAX), default=0)
     return max(longest + BEYOND_LEASE_SECONDS, LONG_SECONDS_MIN)
 
 
 @lru_cache(64)
-def _of_functions(functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
+def _function_faults(functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
     """Return the faults of spawned functions. Pauses are drawn twice as often, since few programs handle them."""
-    table = _of_hosts(functions, PROCESS)
-    return _drawn([table[0], *table], kinds, long_seconds)
+    table = _host_fault_table(functions, PROCESS)
+    return _strategy_from_table([table[0], *table], kinds, long_seconds)
 
 
 @lru_cache(64)
-def _of_members(members: Names, functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
+def _member_faults(members: Names, functions: Names, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
     minorities = [list(members[start : start + size]) for size in range(1, len(members) // 2 + 1) for start in range(len(members))]
+    # Each partition cuts off a minority of the members, alone or together with one spawned function.
     groups = [[[*minority, *others]] for others in ([], *([name] for name in functions)) for minority in minorities]
     links = [{"host": one, "to": other} for one, other in permutations((*members, *functions), 2) if one in members or other in members]
     table = [
-        *_of_hosts(members, "etcd"),
-        ("partition-members", _all(groups=groups)),
+        *_host_fault_table(members, "etcd"),
+        ("partition-members", _combinations(groups=groups)),
         ("cut-link", [{**link, "oneWay": one_way} for one_way in (False, True) for link in links]),
-        ("lose-quorum", _all(seed=range(5))),
-        ("slow-etcd-disk", _all(latency=LATENCIES, host=members)),
-        ("lossy-links", _all(loss=(0.1, 0.5), duplication=(0.0, 0.05), reorder=(0.0, 0.3), host=members)),
-        ("drift-clock", _all(rate=(0.1, -0.1, 0.01, -0.01), host=members)),
+        ("lose-quorum", _combinations(seed=range(5))),
+        ("slow-etcd-disk", _combinations(latency=LATENCIES, host=members)),
+        ("lossy-links", _combinations(loss=(0.1, 0.5), duplication=(0.0, 0.05), reorder=(0.0, 0.3), host=members)),
+        ("drift-clock", _combinations(rate=(0.1, -0.1, 0.01, -0.01), host=members)),
     ]
-    return _drawn(table, kinds, long_seconds)
+    return _strategy_from_table(table, kinds, long_seconds)
 
 
-def _of_hosts(names: Names, process: str) -> Table:
+def _host_fault_table(names: Names, process: str) -> Table:
     return [
-        ("pause-host", _all(host=names)),
-        ("fail-host", [*_all(host=names), *_all(host=names, process=[process])]),
-        ("isolate-host", _all(host=names)),
-        ("slow-host", _all(latency=LATENCIES, host=names)),
+        ("pause-host", _combinations(host=names)),
+        ("fail-host", [*_combinations(host=names), *_combinations(host=names, process=[process])]),
+        ("isolate-host", _combinations(host=names)),
+        ("slow-host", _combinations(latency=LATENCIES, host=names)),
     ]
 
 
-def _all(**values: Collection[Any]) -> list[Object]:
+def _combinations(**values: Collection[Any]) -> list[Object]:
     """Every combination of the parameters' values."""
     return [dict(zip(values, combination, strict=True)) for combination in product(*values.values())]
 
 
-def _drawn(table: Table, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
+def _strategy_from_table(table: Table, kinds: Names, long_seconds: int) -> st.SearchStrategy[Object]:
     """Draw a fault as three choices whose types do not depend on its kind, so that hypothesis shrinks it in a few runs."""
     fitting = [(kind, choices) for kind, choices in table if kind in kinds and choices]
     if not fitting:
@@ -96,6 +98,8 @@ def _drawn(table: Table, kinds: Names, long_seconds: int) -> st.SearchStrategy[O
     @st.composite
     def fault(draw: st.DrawFn) -> Object:
         kind, choices = draw(st.sampled_from(fitting))
-        return {"kind": kind, **draw(st.sampled_from(choices)), "duration": draw(st.sampled_from((f"{long_seconds}s", *SHORT)))}
+        parameters = draw(st.sampled_from(choices))
+        duration = draw(st.sampled_from((f"{long_seconds}s", *SHORT_DURATIONS)))
+        return {"kind": kind, **parameters, "duration": duration}
 
     return fault()

@@ -1,4 +1,7 @@
-"""Faults that are triggered by the controllers' requests, as in ``explore``, instead of lasting for a span of time."""
+"""Faults for ``ClusterMachine`` that are triggered by the next requests of the user's controllers, instead of lasting for a span of time.
+
+``request_faults`` is the hypothesis strategy that draws them, and ``RequestFaults`` installs them in a cluster.
+"""
 
 from collections.abc import Collection
 from typing import NamedTuple
@@ -14,7 +17,7 @@ from kubesim.testing.exploration.candidates import LONG_SECONDS, SHORT_SECONDS
 from kubesim.testing.exploration.frameworks import KOPF_AGENT
 
 VERBS = {"write": api.WRITES, "update": ("update",), "get": ("get",), "event": ("watch",)}
-SKIPPED = (0, 0, 0, 0, 0, 0, 1, 1, 2, 3, 4, 6, 9)  # most examples have few requests
+SKIP_COUNTS = (0, 0, 0, 0, 0, 0, 1, 1, 2, 3, 4, 6, 9)  # values of ``after``; mostly small, since most examples have few requests
 
 
 class RequestFault(NamedTuple):
@@ -30,7 +33,7 @@ class RequestFault(NamedTuple):
     times: int = 1
 
 
-SHAPES = (
+TEMPLATES = (
     RequestFault(api.INTERNAL), RequestFault(api.LOST_ANSWER), RequestFault(api.LOST_ANSWER, stale_cache=True),
     RequestFault(api.CRASH_BEFORE), RequestFault(api.CRASH_AFTER), RequestFault(api.CRASH_AFTER, stale_cache=True),
     RequestFault(api.CONCURRENT, "update"), RequestFault(api.INTERNAL, "get"),
@@ -41,47 +44,48 @@ SHAPES = (
 
 def request_faults(kinds: Collection[str] | None = None) -> st.SearchStrategy[RequestFault]:
     """Faults of these kinds; the strategy is empty if none of them applies to requests."""
-    shapes = [each for each in SHAPES if kinds is None or (each.kind in kinds and (not each.stale_cache or api.DELAY_EVENT in kinds))]
-    if not shapes:
+    templates = [each for each in TEMPLATES if kinds is None or (each.kind in kinds and (not each.stale_cache or api.DELAY_EVENT in kinds))]
+    if not templates:
         return st.nothing()
-    return st.builds(lambda shape, after: shape._replace(after=after), st.sampled_from(shapes), st.sampled_from(SKIPPED))
+    return st.builds(lambda template, after: template._replace(after=after), st.sampled_from(templates), st.sampled_from(SKIP_COUNTS))
 
 
-class _OwnRequest(api.Fault):
-    """Skips Events, Leases and kopf's own requests, where a fault would only test the framework."""
+class _ControllerRequestFault(api.Fault):
+    """A fault that mostly skips Events, Leases and kopf's own requests, where it would test only the framework."""
 
     __slots__ = ()
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
-        is_spared = resource in NOISE or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
-        return not is_spared and super().matches(verb, resource, user, agent)
+        is_exempt = resource in NOISE or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
+        return not is_exempt and super().matches(verb, resource, user, agent)
 
 
 class RequestFaults:
-    """The faults that wait for requests in one cluster."""
+    """Installs request faults in one cluster, and removes them again."""
 
     def __init__(self, supervisor: Supervisor) -> None:
         self._faults = supervisor.faults
         self._armed: list[api.Fault] = []
-        self._hiding: list[api.Fault] = []  # those that also hold the cache when they hit
+        self._stale_cache_faults: list[api.Fault] = []  # armed faults that also delay the controller's watch when they hit
 
     def arm(self, wanted: RequestFault) -> None:
         """Install a fault, to be triggered by a later request."""
         seconds = LONG_SECONDS if wanted.kind == api.COALESCE else SHORT_SECONDS
-        fault = _OwnRequest(wanted.kind, VERBS[wanted.at], after=wanted.after, times=wanted.times, delay_ns=seconds * SECOND)
+        fault = _ControllerRequestFault(wanted.kind, VERBS[wanted.at], after=wanted.after, times=wanted.times, delay_ns=seconds * SECOND)
         if wanted.stale_cache and wanted.kind == api.CRASH_AFTER:
-            fault.lag, fault.delay_ns = 1, 0
+            fault.lag, fault.delay_ns = 1, 0  # the restarted controller's cache lacks the last write
         elif wanted.stale_cache:
-            self._hiding.append(fault)
+            self._stale_cache_faults.append(fault)
             if self._on_attempt not in self._faults.observers:
                 self._faults.observers.append(self._on_attempt)
         self._armed += self._faults.add([fault])
 
     def _on_attempt(self, attempt: Attempt, kind: str) -> None:
-        for fault in [each for each in self._hiding if each.hits]:
-            self._hiding.remove(fault)
-            place = ("watch",), (attempt.resource,)
-            self._armed += self._faults.add([api.Fault(api.DELAY_EVENT, *place, users=(attempt.user,), times=1, delay_ns=fault.delay_ns)])
+        """After a ``stale_cache`` fault has hit, delay the controller's next watch event for the same resource."""
+        for fault in [each for each in self._stale_cache_faults if each.hits]:
+            self._stale_cache_faults.remove(fault)
+            delay = api.Fault(api.DELAY_EVENT, ("watch",), (attempt.resource,), users=(attempt.user,), times=1, delay_ns=fault.delay_ns)
+            self._armed += self._faults.add([delay])
 
     @property
     def is_waiting(self) -> bool:

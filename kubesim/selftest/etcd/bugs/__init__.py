@@ -1,6 +1,7 @@
-"""Planted bugs: each switch replaces functions of the members or clients by faulty versions.
+"""Planted bugs, which show that the checks of the simulated etcd work. Each replaces functions of the members or clients by faulty ones.
 
-The checks must find every one, and report nothing without. They come from etcd's issues (``etcd-<number>``), Raft's paper and our rules.
+The checks must find every bug, and report nothing when none is switched on. The bugs come from etcd's issues (``etcd-<number>``), the Raft
+paper, and the rules in docs/reference/rules.md.
 """
 
 from kubesim.selftest.etcd.bugs.members import MEMBER_BUGS

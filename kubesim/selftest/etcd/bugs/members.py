@@ -1,4 +1,8 @@
-"""Bugs of members and clients: applying entries, snapshots, lease expiry, forwarded proposals and retries."""
+"""Planted bugs of etcd members and clients: in applying entries, snapshots, lease expiry, forwarded proposals and retries.
+
+Each function below takes the original method and returns a faulty replacement. ``MEMBER_BUGS`` describes each bug, and lists the codes of
+the rules (docs/reference/rules.md) that are expected to catch it.
+"""
 
 from typing import Any
 
@@ -15,7 +19,7 @@ from kubesim.etcd.unavailable import UNAVAILABLE
 from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 
-def _skip_first(original: Any) -> Any:
+def _skip_first_entry_after_restart(original: Any) -> Any:
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if self.epoch > 1 and entry.index == self.disk.storage.snapshot_state.index + 1:
             self._answer(entry, proposal, None, None)
@@ -25,7 +29,7 @@ def _skip_first(original: Any) -> Any:
     return apply_proposal
 
 
-def _count_records(original: Any) -> Any:
+def _revision_from_records(original: Any) -> Any:
     def load(self: State, dump: Any, now_ns: int) -> None:
         records = [record for record in dump.records if not (record.is_delete and record.mod_revision == dump.compact_revision)]
         revision = max((record.mod_revision for record in records), default=1)
@@ -35,12 +39,12 @@ def _count_records(original: Any) -> Any:
     return load
 
 
-def _strip_ranges(original: Any) -> Any:
+def _strip_compacted_ranges(original: Any) -> Any:
     def apply_proposal(self: Member, entry: Entry, proposal: Proposal) -> None:
         if proposal.request[0] == "txn" and proposal.number not in self.on_apply:
             txn = proposal.request[1]
             oldest = self.state.store.compact_revision
-            kept = tuple(one for one in txn.success if not (isinstance(one, RangeRequest) and 0 < one.revision < oldest))
+            kept = tuple(op for op in txn.success if not (isinstance(op, RangeRequest) and 0 < op.revision < oldest))
             proposal = proposal._replace(request=("txn", txn._replace(success=kept)))
         original(self, entry, proposal)
 
@@ -49,18 +53,18 @@ def _strip_ranges(original: Any) -> Any:
 
 def _lose_leases(original: Any) -> Any:
     def snapshot(self: Member) -> Any:
-        made = original(self)
-        data: SnapshotData = made.data
-        return made._replace(data=data._replace(state=data.state._replace(leases=[])))
+        complete = original(self)
+        data: SnapshotData = complete.data
+        return complete._replace(data=data._replace(state=data.state._replace(leases=[])))
 
     return snapshot
 
 
-def _one_by_one(original: Any) -> Any:
+def _revoke_in_several_revisions(original: Any) -> Any:
     def revoke(self: Leases, lease_id: int) -> int:
         keys = self.keys(lease_id)
         revision = original(self, lease_id)
-        if len(keys) > 1:  # the first write of a second revision
+        if len(keys) > 1:  # write and delete a key again, which adds revisions
             revision = self._store.put(keys[0], None)
             revision = self._store.delete(keys[0])
         return revision
@@ -77,14 +81,14 @@ def _always_revoke(original: Any) -> Any:
     return revoke_expired
 
 
-def _take_all(original: Any) -> Any:
+def _accept_duplicates(original: Any) -> Any:
     def take_once(self: Machine, source: str, sent_ns: int, message: Message) -> None:
         self.member.receive(source, message)
 
     return take_once
 
 
-def _ask_again(original: Any) -> Any:
+def _retry_writes(original: Any) -> Any:
     def is_repeatable(request: Any, error: Exception) -> bool:
         return status_of(error)[0] == UNAVAILABLE
 
@@ -97,21 +101,21 @@ MEMBER_BUGS = (
         "etcd-13766",
         "the index of an entry is saved before its effects",
         ("K1", "K2", "K9", "K10"),
-        (Patch(Member, "_apply_proposal", _skip_first),),
+        (Patch(Member, "_apply_proposal", _skip_first_entry_after_restart),),
     ),
     Bug(
         "revision-from-records",
         "etcd-17780",
         "a compaction takes the newest record, a delete, and a start reads the revision off the newest that is left",
         ("K1", "K2", "K10"),
-        (Patch(State, "load", _count_records),),
+        (Patch(State, "load", _revision_from_records),),
     ),
     Bug(
         "strips-compacted-ranges",
         "etcd-18667",
         "a transaction that reads a compacted revision fails only on the member that serves it",
         ("K1", "K2", "K10"),
-        (Patch(Member, "_apply_proposal", _strip_ranges),),
+        (Patch(Member, "_apply_proposal", _strip_compacted_ranges),),
     ),
     Bug(
         "snapshots-without-leases",
@@ -125,7 +129,7 @@ MEMBER_BUGS = (
         "rule L1",
         "a lease takes its keys in more than one revision",
         ("L1",),
-        (Patch(Leases, "revoke", _one_by_one),),
+        (Patch(Leases, "revoke", _revoke_in_several_revisions),),
     ),
     Bug(
         "deposed-leader-revokes",
@@ -150,13 +154,13 @@ MEMBER_BUGS = (
         "Raft 8",
         "a forwarded proposal that arrives twice is executed twice",
         ("K1", "K2"),
-        (Patch(Machine, "_take_once", _take_all),),
+        (Patch(Machine, "_take_once", _accept_duplicates),),
     ),
     Bug(
         "writes-asked-again",
         "clientv3, retry.go",
         "a client sends a write again though the first may have been executed",
         ("K1", "K12"),
-        (Patch(EtcdClient, "is_repeatable", _ask_again),),
+        (Patch(EtcdClient, "is_repeatable", _retry_writes),),
     ),
 )

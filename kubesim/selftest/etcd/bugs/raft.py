@@ -1,4 +1,8 @@
-"""Bugs of consensus: what must not be committed, voted, confirmed or forgotten."""
+"""Planted bugs in Raft: wrong commits, votes and reads, and state that is lost in a crash.
+
+A bug is either a faulty subclass, or a function that takes the original method and returns a faulty replacement. ``RAFT_BUGS`` describes
+each bug, and lists the codes of the rules (docs/reference/rules.md) or the exceptions that are expected to reveal it.
+"""
 
 from typing import Any
 
@@ -9,8 +13,8 @@ from kubesim.etcd.raft import NONE, Message, Node, Raft, RaftLog, Snapshot, mess
 from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 
-def _subclass(bug: type) -> Patch:
-    """Have members that start from now on use a subclass of a compiled class, whose methods cannot be patched."""
+def _use_subclass(bug: type) -> Patch:
+    """Return a patch that makes new members use the subclass ``bug``. The methods of its compiled base class cannot be patched."""
     return Patch(member, bug.__bases__[0].__name__, lambda original: bug)
 
 
@@ -32,7 +36,7 @@ class _VotesForAnyLog(RaftLog):
         return True
 
 
-class _ReadsAlone(Raft):
+class _ReadsWithoutQuorum(Raft):
     def request_read(self, request: Message) -> None:
         self.answer_read(request, self.log.committed)
 
@@ -50,7 +54,7 @@ class _HeartbeatsCommit(Raft):
                 self.send(Message(messages.HEARTBEAT, to=peer, commit=self.log.committed, context=context))
 
 
-class _TrustsIndex(RaftLog):
+class _StableToIgnoresTerm(RaftLog):
     def stable_to(self, index: int, term: int) -> None:
         is_unstable = self.unstable_offset <= index <= self.last_index
         super().stable_to(index, self.term(index) if is_unstable else term)
@@ -71,7 +75,7 @@ def _forget_vote(original: Any) -> Any:
     return recover
 
 
-def _send_first(original: Any) -> Any:
+def _send_before_fsync(original: Any) -> Any:
     def take(self: Member, ready: Any) -> None:
         self._send_all(ready.messages)
         original(self, ready._replace(messages=()))
@@ -79,7 +83,7 @@ def _send_first(original: Any) -> Any:
     return take
 
 
-def _lose_synced(original: Any) -> Any:
+def _ignore_fsync(original: Any) -> Any:
     def synced(self: Disk, *arguments: Any) -> None:
         before = self.synced_count
         original(self, *arguments)
@@ -94,14 +98,14 @@ RAFT_BUGS = (
         "Raft, figure 8",
         "a leader counts copies of entries of older terms",
         ("S12",),
-        (_subclass(_CommitsAnyTerm),),
+        (_use_subclass(_CommitsAnyTerm),),
     ),
     Bug(
         "votes-twice",
         "Raft 5.2",
         "a member votes for two candidates of a term",
         ("S9", "S2"),
-        (_subclass(_VotesTwice),),
+        (_use_subclass(_VotesTwice),),
     ),
     Bug(
         "forgets-its-vote",
@@ -115,48 +119,48 @@ RAFT_BUGS = (
         "Raft 5.4.1",
         "a member votes for a candidate whose log is behind its own",
         ("S7", "S6", "S5", "S1", "AssertionError"),
-        (_subclass(_VotesForAnyLog),),
+        (_use_subclass(_VotesForAnyLog),),
     ),
     Bug(
         "answers-before-fsync",
         "etcd-14370",
         "acknowledgements are sent before the state is durable",
         ("S9", "S8"),
-        (Patch(Member, "_take", _send_first),),
+        (Patch(Member, "_take", _send_before_fsync),),
     ),
     Bug(
         "fsync-does-nothing",
         "LazyFS",
         "data confirmed by fsync is lost in a power failure",
         ("S5", "S9", "AssertionError"),
-        (Patch(Disk, "_synced", _lose_synced),),
+        (Patch(Disk, "_synced", _ignore_fsync),),
     ),
     Bug(
         "reads-without-a-quorum",
         "etcd-20418",
         "a leader answers reads though it may be deposed",
         ("K1",),
-        (_subclass(_ReadsAlone),),
+        (_use_subclass(_ReadsWithoutQuorum),),
     ),
     Bug(
         "reads-before-its-term",
         "etcd-7331",
         "a new leader answers reads before it knows what older terms have committed",
         ("K1",),
-        (_subclass(_ReadsBeforeItsTerm),),
+        (_use_subclass(_ReadsBeforeItsTerm),),
     ),
     Bug(
         "heartbeats-commit",
         "Raft 5.3",
         "a heartbeat commits what the follower may not have",
         ("S1", "AssertionError"),
-        (_subclass(_HeartbeatsCommit),),
+        (_use_subclass(_HeartbeatsCommit),),
     ),
     Bug(
         "append-aba",
         "etcd raft, async_storage_writes_append_aba_race",
         "an entry that was replaced while it was written is taken for durable",
         ("S8", "S9", "S4", "S5", "S1", "AssertionError", "Unavailable"),
-        (_subclass(_TrustsIndex), _subclass(_WritesWithoutTerm)),
+        (_use_subclass(_StableToIgnoresTerm), _use_subclass(_WritesWithoutTerm)),
     ),
 )

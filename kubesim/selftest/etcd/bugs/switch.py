@@ -1,4 +1,4 @@
-"""A planted bug: its name, its origin, the rules that may catch it, and the functions that it replaces."""
+"""``Bug``: a deliberate bug that can be monkeypatched into the simulated etcd, to test that the correctness checks catch it."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,12 +14,12 @@ class Patch(NamedTuple):
 
 
 class Bug(NamedTuple):
-    """A known bug. One of ``rules`` breaks first, depending on the schedule."""
+    """A planted bug and the patches that implement it."""
 
     name: str
-    origin: str
-    what: str
-    rules: tuple[str, ...]
+    origin: str  # the etcd issue, section of the Raft paper or rule that it comes from
+    what: str  # a description of the faulty behaviour
+    rules: tuple[str, ...]  # rule codes or exception names; which of them reveals the bug first depends on the test case
     patches: tuple[Patch, ...]
 
     @contextmanager

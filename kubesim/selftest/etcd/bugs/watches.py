@@ -1,4 +1,8 @@
-"""Bugs of watches: events that are missed, repeated, too early or too late."""
+"""Planted bugs of etcd watches: events that are missed, repeated, too early or too late.
+
+Each function below takes the original method and returns a faulty replacement. ``WATCH_BUGS`` describes each bug, and lists the codes of
+the rules (docs/reference/rules.md) that are expected to catch it.
+"""
 
 from typing import Any
 
@@ -9,10 +13,10 @@ from kubesim.etcd.streams import Stream, Streams
 from kubesim.etcd.watch import Watcher, WatchHub
 from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
-REPEATED = 4
+REPEATED_REVISIONS = 4
 
 
-def _overtake(original: Any) -> Any:
+def _send_progress_early(original: Any) -> Any:
     def send(self: Streams, stream: Stream) -> None:
         watcher = stream.watcher
         if watcher is not None and not watcher.is_over and watcher.is_behind:
@@ -25,7 +29,7 @@ def _overtake(original: Any) -> Any:
 def _repeat_after_snapshot(original: Any) -> Any:
     def move(self: Streams) -> None:
         for stream in self._streams.values():
-            stream.next_revision = max(stream.next_revision - REPEATED, self.member.state.store.compact_revision, 1)
+            stream.next_revision = max(stream.next_revision - REPEATED_REVISIONS, self.member.state.store.compact_revision, 1)
         original(self)
 
     return move
@@ -58,19 +62,20 @@ def _drop_tombstone(original: Any) -> Any:
 
 def _repeat_in_txn(original: Any) -> Any:
     def take(self: Watcher, limit: int = 0) -> list[Change]:
-        found = original(self, limit)
-        pairs = [position for position in range(1, len(found)) if found[position].revision == found[position - 1].revision]
-        return [*found[: pairs[0] + 1], found[pairs[0]], *found[pairs[0] + 1 :]] if pairs else found
+        changes = original(self, limit)
+        # Repeat the first change that has the same revision as its predecessor.
+        pairs = [position for position in range(1, len(changes)) if changes[position].revision == changes[position - 1].revision]
+        return [*changes[: pairs[0] + 1], changes[pairs[0]], *changes[pairs[0] + 1 :]] if pairs else changes
 
     return take
 
 
-def _cut_revision(original: Any) -> Any:
-    def reply(self: Streams, stream: Stream, kind: str, what: Any, more: Any) -> None:
-        if kind == "watched" and len(what) > 1 and what[-1].revision == what[-2].revision:
-            original(self, stream, kind, what[:-1], more)
-            what = what[-1:]
-        original(self, stream, kind, what, more)
+def _split_revision(original: Any) -> Any:
+    def reply(self: Streams, stream: Stream, kind: str, payload: Any, extra: Any) -> None:
+        if kind == "watched" and len(payload) > 1 and payload[-1].revision == payload[-2].revision:
+            original(self, stream, kind, payload[:-1], extra)
+            payload = payload[-1:]
+        original(self, stream, kind, payload, extra)
 
     return reply
 
@@ -84,7 +89,7 @@ def _reopen_from_now(original: Any) -> Any:
     return reopen
 
 
-def _start_at_end(original: Any) -> Any:
+def _hide_compact_revision(original: Any) -> Any:
     def end(self: Streams, stream: Stream, error: Exception) -> None:
         if isinstance(error, Compacted):
             error = Compacted(1, 0)
@@ -99,7 +104,7 @@ WATCH_BUGS = (
         "etcd-15220",
         "a progress notification overtakes earlier events",
         ("W5", "W2", "W7"),
-        (Patch(Streams, "_send", _overtake),),
+        (Patch(Streams, "_send", _send_progress_early),),
     ),
     Bug(
         "snapshot-repeats-events",
@@ -141,7 +146,7 @@ WATCH_BUGS = (
         "rule W4",
         "the events of one revision come in two messages",
         ("W4", "W2", "W7"),
-        (Patch(Streams, "_reply", _cut_revision),),
+        (Patch(Streams, "_reply", _split_revision),),
     ),
     Bug(
         "resumes-from-now",
@@ -155,6 +160,6 @@ WATCH_BUGS = (
         "rule W11",
         "a watch ends without the compacted revision",
         ("W11",),
-        (Patch(Streams, "_end", _start_at_end),),
+        (Patch(Streams, "_end", _hide_compact_revision),),
     ),
 )

@@ -1,5 +1,5 @@
-"""Serves the members of a ``Quorum`` to real etcd clients on loopback.
+"""Serves the members of a ``Quorum``, a simulated etcd cluster, to real etcd clients on loopback.
 
-``endpoints`` listens, ``connection`` carries the bytes over the simulated network, ``api`` runs etcd's server code on a simulated member,
-and ``real_time`` runs the kernel by the wall clock for clients that cannot take turns with it.
+``endpoints`` listens on the ports, ``connection`` carries the bytes over the simulated network, and ``api`` runs etcd's server code on a
+simulated member. ``real_time`` runs the simulation by the wall clock, for clients that cannot run in virtual time.
 """

@@ -1,4 +1,8 @@
-"""etcd's gRPC and JSON API on a simulated member. Its calls are recorded in the quorum's history."""
+"""Serves etcd's gRPC and JSON API on a member of a simulated etcd cluster.
+
+Calls are recorded in the cluster's ``History``, which is later checked for linearizability. A ``Machine`` is the simulated host of a
+member.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -16,11 +20,14 @@ PASSWORD_COST = 4  # the lowest, since the kernel waits while a password is hash
 
 
 def _ignore(response: Any, error: Exception | None) -> None:
-    """The callback of a recorded call, whose response takes another way."""
+    """Do nothing. ``History.record`` requires a callback, but the responses reach the client by another path."""
 
 
 class RecordedContext(Context):
-    """Records each write, and the revision of each linearizable read. ``client`` is the host whose bytes are being handled."""
+    """The API state of a member, extended to record each write and the revision of each linearizable read.
+
+    ``client`` is the name of the simulated host whose request is being handled.
+    """
 
     def __init__(self, machine: Machine, cluster_id: int, history: History | None) -> None:
         super().__init__(machine.member, machine.service, ApiSettings(password_cost=PASSWORD_COST), cluster_id)
@@ -32,7 +39,10 @@ class RecordedContext(Context):
         self._take_state()
 
     def caller_urls(self) -> dict[str, str]:
-        """The ports of the caller's host, so that a client which discovers the members stays subject to that host's faults."""
+        """Map each member's published URL to the URL that the calling host uses for that member.
+
+        A client that discovers the members thus keeps using its host's ports, and stays subject to that host's faults.
+        """
         return self.urls_by_client.get(self.client, {})
 
     async def read_barrier(self) -> None:
@@ -40,17 +50,17 @@ class RecordedContext(Context):
         if self.history is None:
             await super().read_barrier()
             return
-        returned = self.history.record(self.client, ("barrier",), _ignore)
+        record_response = self.history.record(self.client, ("barrier",), _ignore)
         try:
             await super().read_barrier()
         except Exception as error:
-            returned(None, error)
+            record_response(None, error)
             raise
-        returned(self.state.store.revision, None)
+        record_response(self.state.store.revision, None)
 
 
 class _RecordedService:
-    """A member's service, as the API uses it."""
+    """A proxy for a member's ``Service`` that records API writes in the history."""
 
     def __init__(self, service: Service, context: RecordedContext, history: History) -> None:
         self._service = service
@@ -61,24 +71,24 @@ class _RecordedService:
         return getattr(self._service, name)
 
     def submit(self, request: Request, done: Done) -> None:
-        """Pass a request on. The history gets a copy of a write's response, since the API completes the original's header."""
+        """Submit a request. The history gets a copy of the response, because the API later fills in the original's header."""
         if request[0] != "api":
             self._service.submit(request, done)
             return
-        returned = self._history.record(self._context.client, request, _ignore)
+        record_response = self._history.record(self._context.client, request, _ignore)
 
-        def both(response: Any, error: Exception | None) -> None:
-            returned(None if response is None else dict(response), error)
+        def record_and_respond(response: Any, error: Exception | None) -> None:
+            record_response(None if response is None else dict(response), error)
             done(response, error)
 
-        self._service.submit(request, both)
+        self._service.submit(request, record_and_respond)
 
 
 class MemberApi:
-    """The API of one member, and the ``Clock`` of its ``Front``.
+    """The API of one member. It owns the ``Front`` that handles client connections, and implements the ``Clock`` protocol for it.
 
     Attributes:
-        on_stop: Called once when the member's process ends, to reset a connection.
+        on_stop: An ordered set of callbacks that reset the open connections when the member stops.
     """
 
     def __init__(self, machine: Machine, loop: asyncio.AbstractEventLoop, cluster_id: int, history: History | None) -> None:
@@ -86,16 +96,16 @@ class MemberApi:
         self.context = RecordedContext(machine, cluster_id, history)
         self.on_stop: dict[Callable[[], object], None] = {}
         self.flush: list[Callable[[], object]] = []
-        self.wake = machine.network.announce_fault  # an idle quorum catches up on the heartbeats that it has skipped
+        self.wake = machine.network.announce_fault  # makes an idle cluster, which skips its heartbeats, catch up
         self.soon = Wakeup(self.member.kernel, self._flush).set
         self.front = Front(loop, self.context, self)
-        self.member.on_stop.append(self._stopped)
+        self.member.on_stop.append(self._on_member_stop)
 
     def _flush(self) -> None:
         for function in self.flush:
             function()
 
-    def _stopped(self, power_lost: bool) -> None:
+    def _on_member_stop(self, power_lost: bool) -> None:
         for function in list(self.on_stop):
             function()
         self.flush.clear()

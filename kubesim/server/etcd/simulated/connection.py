@@ -1,4 +1,4 @@
-"""A real client's TCP connection, extended over the simulated network to a member."""
+"""Extends the TCP connection of a real etcd client over the simulated network to a simulated member, so that network faults affect it."""
 
 import asyncio
 from collections import deque
@@ -19,17 +19,17 @@ RETRANSMIT_NS = 200 * MILLISECOND  # Linux's shortest retransmission timeout
 class Pipe:
     """One direction of a connection. As in TCP, what is sent arrives once and in order, and waits while the link is cut.
 
-    It takes the link's latency and no jitter, so that the way in which the operating system splits the bytes changes nothing.
+    It applies the link's latency but no jitter, so that results do not depend on how the operating system splits the bytes.
     """
 
     def __init__(self, network: Network, source: str, destination: str) -> None:
         self._kernel = network.kernel
         self._link = network.link(source, destination)
-        self._queue: deque[tuple[int, Callable[[], object]]] = deque()
+        self._queue: deque[tuple[int, Callable[[], object]]] = deque()  # (arrival time, callback)
         self._timer = 0
 
     def send(self, arrive: Callable[[], object]) -> None:
-        """Call ``arrive`` at the other end."""
+        """Call ``arrive`` after the link's latency, or later if the link is cut."""
         self._queue.append((self._kernel.now_ns + self._link.profile.latency_ns, arrive))
         if not self._timer:
             self._deliver_at(self._queue[0][0])
@@ -41,7 +41,8 @@ class Pipe:
         queue, now_ns = self._queue, self._kernel.now_ns
         try:
             while queue and queue[0][0] <= now_ns and self._link.is_open:
-                queue.popleft()[1]()
+                _, arrive = queue.popleft()
+                arrive()
         finally:
             self._timer = 0
             if queue:
@@ -49,16 +50,16 @@ class Pipe:
 
 
 class Connection(asyncio.Protocol):
-    """The protocol of the real socket. ``place`` is the client's in the simulated network."""
+    """The asyncio protocol of the real socket. ``client`` names the client's simulated host, and ``address`` is its network address."""
 
-    def __init__(self, loop: ServerLoop, network: Network, api: MemberApi, client: str, place: str) -> None:
+    def __init__(self, loop: ServerLoop, network: Network, api: MemberApi, client: str, address: str) -> None:
         self._loop = loop
         self._api = api
         self._client = client
-        self._upstream = Pipe(network, place, api.member.name)
-        self._downstream = Pipe(network, api.member.name, place)
+        self._upstream = Pipe(network, address, api.member.name)
+        self._downstream = Pipe(network, api.member.name, address)
         self._socket: asyncio.Transport
-        self._served: ClientConnection | None = None  # the member's end, while that is open
+        self._member_end: ClientConnection | None = None  # None unless the member's end is open
 
     # -- the client's end
 
@@ -72,10 +73,11 @@ class Connection(asyncio.Protocol):
         self._upstream.send(partial(self._api.member.enter, self._read, data))
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Tell the member."""
+        """Close the member's end, once the news has crossed the network."""
         self._upstream.send(partial(self._api.member.enter, self.close))
 
     def _deliver(self, data: bytes | None) -> None:
+        """Write ``data`` to the real socket, or close the socket if ``data`` is None."""
         if not self._socket.is_closing():
             if data is None:
                 self._socket.close()
@@ -90,18 +92,18 @@ class Connection(asyncio.Protocol):
             self._downstream.send(partial(self._deliver, None))
             return
         self._api.on_stop[self.close] = None
-        self._served = self._api.front.connection()
-        self._served.connection_made(_Transport(self))
+        self._member_end = self._api.front.connection()
+        self._member_end.connection_made(_Transport(self))
 
     def _read(self, data: bytes) -> None:
-        if self._served is not None:
+        if self._member_end is not None:
             self._api.context.client = self._client
-            self._served.data_received(data)
+            self._member_end.data_received(data)
 
     @property
     def is_closed(self) -> bool:
         """Whether the member's end is closed."""
-        return self._served is None
+        return self._member_end is None
 
     def write(self, data: bytes) -> None:
         """Send bytes to the client."""
@@ -109,15 +111,15 @@ class Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Close the member's end and drop its calls. After a power cut, the client learns of that when the host is back."""
-        served, self._served = self._served, None
-        if served is not None:
+        member_end, self._member_end = self._member_end, None
+        if member_end is not None:
             del self._api.on_stop[self.close]
             self._downstream.send(partial(self._deliver, None))
-            served.connection_lost(None)
+            member_end.connection_lost(None)
 
 
 class _Transport(asyncio.Transport):
-    """What the member writes to. Its buffers have no limit."""
+    """The asyncio transport of the member's end of a connection. Its buffers have no limit."""
 
     def __init__(self, connection: Connection) -> None:
         super().__init__()

@@ -1,4 +1,8 @@
-"""The loopback ports of a served quorum: one for each member and client host, so that faults can tell the clients apart."""
+"""The loopback ports at which real clients reach the members of a simulated etcd cluster (``Quorum.serve``).
+
+There is one port for each pair of a member and a simulated client host. The port thus identifies the client, so that a fault can affect a
+single client. ``EXTERNAL`` is the default client host, whose URLs the members publish.
+"""
 
 import asyncio
 from functools import partial
@@ -12,7 +16,7 @@ from kubesim.server.etcd.simulated.api import MemberApi
 from kubesim.server.etcd.simulated.connection import Connection
 from kubesim.server.etcd.simulated.real_time import RealTimeDriver
 
-PUBLISH_ELECTIONS_MAX = 3  # election timeouts that ``wait_until_published`` waits
+PUBLISH_ELECTIONS_MAX = 3  # ``wait_until_published`` gives up after this many election timeouts
 
 
 class Endpoints:
@@ -24,23 +28,23 @@ class Endpoints:
         self._cluster_id = cluster_id_of([machine.member.member_id for machine in environment.etcd.machines.values()])
         self._apis: dict[str, MemberApi] = {}  # by member
         self._servers: dict[tuple[str, str], asyncio.Server] = {}  # by member and client host
-        self._urls: dict[str, dict[str, str]] = {EXTERNAL: {}}  # by client host and published URL
-        for place in environment.places:
-            self.add_member(place)
+        self._urls: dict[str, dict[str, str]] = {EXTERNAL: {}}  # client host -> a member's published URL -> the URL for that host
+        for member_address in environment.places:
+            self.add_member(member_address)
 
-    def add_member(self, place: str) -> None:
+    def add_member(self, member_address: str) -> None:
         """Serve a member, and have it publish its URL, which clients find in the member list."""
-        machine, name = self._environment.etcd.machines[place], member_name(place)
+        machine, name = self._environment.etcd.machines[member_address], member_name(member_address)
         self._apis[name] = MemberApi(machine, self._loop, self._cluster_id, self._environment.history)
         self._apis[name].context.urls_by_client = self._urls
         for client in self._urls:
             self._listen(name, client)
         machine.service.client_urls = (self._address(name, EXTERNAL).url,)
-        machine.network.announce_fault()
+        machine.network.announce_fault()  # wakes an idle cluster, which skips its heartbeats
         machine.member.enter(machine.service.publish)
 
     def wait_until_published(self) -> None:
-        """Let time pass until the running members know each other's URLs; without a majority, for a short while."""
+        """Run until the running members know each other's URLs. Without a majority, give up after a short while."""
         etcd = self._environment.etcd
 
         def is_published() -> bool:
@@ -51,7 +55,7 @@ class Endpoints:
         self._environment.driver.run_until(is_published, PUBLISH_ELECTIONS_MAX * etcd.settings.election_ns)
 
     def endpoint(self, member: str, client: str) -> Endpoint:
-        """The address at which a client on this host reaches a member."""
+        """Return the address at which a client on the host ``client`` reaches ``member``."""
         if client not in self._urls:
             self._environment.client_host(client)  # raises for a member's name
             self._urls[client] = {}
@@ -60,8 +64,8 @@ class Endpoints:
         return self._address(member, client)
 
     def _listen(self, member: str, client: str) -> None:
-        place = self._environment.client_host(client).place
-        connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, place)
+        address = self._environment.client_host(client).place
+        connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, address)
         with outside():
             self._servers[member, client] = self._loop.listen(connect)
         self._urls[client][self._address(member, EXTERNAL).url] = self._address(member, client).url

@@ -1,4 +1,4 @@
-"""Runs a served quorum's kernel by the wall clock, in a thread of its own."""
+"""Runs a simulated etcd cluster by the wall clock in a background thread, so that real clients can use it at any time."""
 
 import select
 import threading
@@ -12,14 +12,15 @@ from kubesim.process import in_process
 from kubesim.process.server_loop import ServerLoop
 from kubesim.quorum.environment import Driver, Result
 
-POLL_SECONDS = 0.002  # between two looks at a condition
+POLL_SECONDS = 0.002  # between two checks of a predicate
 SLEEP_MILLISECONDS_MAX = 1_000
 
 
 class RealTimeDriver(Driver):
-    """Whichever thread holds the lock brings the kernel up to date and may use it. The driver's own thread does so for input and timers.
+    """Shares the simulation kernel between a background thread, which handles socket input and timers, and the user's threads.
 
-    After a stall of the machine the kernel runs what was due in order, so members hold no election because of it.
+    A thread may use the kernel only while it holds the lock, and first brings the kernel's time up to date. If the machine stalls, the
+    overdue events run in order afterwards, so the stall does not cause an election.
     """
 
     def __init__(self, kernel: Kernel, loop: ServerLoop) -> None:
@@ -27,8 +28,8 @@ class RealTimeDriver(Driver):
         self._loop = loop
         self._offset_ns = kernel.now_ns - time.monotonic_ns()
         self._lock = threading.RLock()
-        self._holder: int | None = None  # the thread that has the lock
-        self._error: BaseException | None = None  # raised in the driver's thread, and not yet by a call
+        self._lock_owner: int | None = None  # the thread that has the lock
+        self._error: BaseException | None = None  # caught in the background thread; the next call raises it
         self._waiters: set[threading.Event] = set()
         self._is_stopped = False
         self._thread = threading.Thread(target=self._run, name="kubesim-quorum", daemon=True)
@@ -50,7 +51,7 @@ class RealTimeDriver(Driver):
         try:
             self._catch_up()
             self._loop.run_until_idle()
-        except BaseException as error:  # of a spawned function, or a broken rule
+        except BaseException as error:  # from a user's function started with ``spawn``, or from a failed check
             self._error = self._error or error
             for waiter in self._waiters:
                 waiter.set()
@@ -64,44 +65,45 @@ class RealTimeDriver(Driver):
     @contextmanager
     def _locked(self) -> Iterator[None]:
         with self._lock:
-            self._holder = threading.get_ident()
+            self._lock_owner = threading.get_ident()
             try:
                 yield
             finally:
-                self._holder = None
+                self._lock_owner = None
 
     # -- other threads
 
-    def _is_inside(self) -> bool:
-        """Whether the caller has the lock, or is a spawned function, which runs only while the holder waits for it."""
-        return self._holder == threading.get_ident() or in_process(self.kernel)
+    def _has_kernel_access(self) -> bool:
+        """Return whether the caller holds the lock, or is a spawned function, which runs on behalf of the lock's owner."""
+        return self._lock_owner == threading.get_ident() or in_process(self.kernel)
 
     @contextmanager
     def exclusive(self) -> Iterator[None]:
-        """Stop the driver's thread inside this block. Raises what has gone wrong there since the last call."""
-        if self._is_inside():
+        """Hold the lock inside this block. Raises any error that the background thread has caught since the last call."""
+        if self._has_kernel_access():
             yield
             return
         with self._locked():
             try:
-                self._raise_error()
+                self._raise_pending_error()
                 self._catch_up()
                 yield
             finally:
                 self._wake()
 
-    def _raise_error(self) -> None:
+    def _raise_pending_error(self) -> None:
         error, self._error = self._error, None
         if error is not None:
             raise error
 
     def _wake(self) -> None:
+        """Interrupt the background thread's poll by scheduling a no-op."""
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(bool)
 
     def wait(self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
         """Call ``start(done)``, wait in real time, and return the argument of ``done``. Raises TimeoutError."""
-        if self._is_inside():
+        if self._has_kernel_access():
             return super().wait(start, timeout_ns)
         results: list[Result] = []
         waiter = threading.Event()
@@ -120,21 +122,21 @@ class RealTimeDriver(Driver):
             with self._locked():
                 self._waiters.discard(waiter)
                 self.kernel.cancel(timer)
-                self._raise_error()
+                self._raise_pending_error()
         if not results:
             raise TimeoutError("the quorum was closed" if self._is_stopped else f"no response within {format_duration(timeout_ns or 0)}")
         return results[0]
 
     def run_for(self, duration_ns: int) -> None:
         """Wait in real time, so that real clients can renew their leases."""
-        if self._is_inside():
+        if self._has_kernel_access():
             super().run_for(duration_ns)
         else:
             self.wait(lambda done: self.kernel.after(duration_ns, done, None, priority=PRIORITY_STANDING))
 
     def run_until(self, predicate: Callable[[], object], timeout_ns: int) -> bool:
         """Poll the predicate in real time; return False after the timeout."""
-        if self._is_inside():
+        if self._has_kernel_access():
             return super().run_until(predicate, timeout_ns)
         deadline_ns = self._now_ns() + timeout_ns
         while True:
@@ -154,11 +156,11 @@ class RealTimeDriver(Driver):
                 self._offset_ns = max(self._offset_ns, self.kernel.now_ns - time.monotonic_ns())
 
     def stop(self) -> None:
-        """End the thread. Raises what has gone wrong there since the last call."""
+        """End the background thread. Raises any error that it has caught since the last call."""
         with self._locked():
             self._is_stopped = True
             self._wake()
             for waiter in self._waiters:
                 waiter.set()
         self._thread.join()
-        self._raise_error()
+        self._raise_pending_error()
