@@ -58,7 +58,7 @@ def _check_server_extra() -> None:
             raise BadInput(f'kubesim envtest needs the package {package}; run pip install ".[server]" in the checkout')
 
 
-def _be_kube_apiserver() -> None:
+def _run_as_kube_apiserver() -> None:
     """Run ``serve``. The arguments before ``--`` are its own, and those after it are kube-apiserver's."""
     from kubesim.cli.serve import serve
     from kubesim.server.envtest.arguments import translate
@@ -70,4 +70,4 @@ def _be_kube_apiserver() -> None:
 
 
 if __name__ == "__main__":
-    _be_kube_apiserver()
+    _run_as_kube_apiserver()

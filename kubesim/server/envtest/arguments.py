@@ -2,8 +2,8 @@
 
 from collections.abc import Container, Sequence
 
-LISTS = ("authorization-mode", "disable-admission-plugins", "enable-admission-plugins", "feature-gates", "runtime-config")
-STORAGE = "etcd-servers"  # envtest's etcd is a stand-in too
+LIST_FLAGS = ("authorization-mode", "disable-admission-plugins", "enable-admission-plugins", "feature-gates", "runtime-config")
+ETCD_FLAG = "etcd-servers"  # envtest's etcd is a stand-in too
 
 
 def translate(arguments: Sequence[str], known: Container[str]) -> list[str]:
@@ -11,12 +11,12 @@ def translate(arguments: Sequence[str], known: Container[str]) -> list[str]:
     values: dict[str, list[str]] = {}
     for name, value in _flags(arguments):
         values.setdefault(name, []).append(value)
-    values.pop(STORAGE, None)
+    values.pop(ETCD_FLAG, None)
     translated = []
     for name, given in values.items():
         if f"--{name}" not in known:
             translated.append(f"--unsupported=--{name}")
-        elif name in LISTS:
+        elif name in LIST_FLAGS:
             translated.append(f"--{name}={','.join(given)}")
         elif name == "service-account-key-file":
             translated += [f"--{name}={each}" for each in given]

@@ -1,4 +1,8 @@
-"""The folder for ``KUBEBUILDER_ASSETS``: shell scripts named ``etcd`` and ``kube-apiserver``, and ``kubectl`` if it is installed."""
+"""Writes the folder that controller-runtime's envtest finds through ``KUBEBUILDER_ASSETS``.
+
+It holds shell scripts named ``etcd`` and ``kube-apiserver``, which start kubesim in place of those programs, and ``kubectl`` if that is
+installed.
+"""
 
 import hashlib
 import os
@@ -34,8 +38,8 @@ def write_assets(serve_arguments: Sequence[str], folder: Path | None = None) -> 
     for name in commands:
         if (folder / name).exists() and not _is_stand_in(folder / name):
             raise ValueError(f"{folder / name} exists and is not a stand-in; expected another folder")
-    kubectl, own = shutil.which("kubectl"), folder / "kubectl"
-    if kubectl and not _is_stand_in(Path(kubectl)) and (not own.exists() or _is_stand_in(own)):
+    kubectl, kubectl_script = shutil.which("kubectl"), folder / "kubectl"
+    if kubectl and not _is_stand_in(Path(kubectl)) and (not kubectl_script.exists() or _is_stand_in(kubectl_script)):
         commands["kubectl"] = [str(Path(kubectl).absolute())]
     folder.mkdir(parents=True, exist_ok=True)
     for name, command in commands.items():

@@ -1,1 +1,3 @@
-"""Operators that run as processes of their own: their clocks, webhooks and leader election."""
+"""Runs an operator in any language as an external process against a simulated cluster. In this package such an operator is called a
+program.
+"""

@@ -1,4 +1,4 @@
-"""One start of a program: its process group, environment and output."""
+"""Starts the process of an external operator, collects its output, and kills it together with its subprocesses."""
 
 import os
 import signal
@@ -30,7 +30,7 @@ class Child:
         self._read_bytes = 0
 
     def new_output(self) -> str:
-        """The end of what it has printed since the last call."""
+        """Return what the process has printed since the last call, cut to the last ``OUTPUT_BYTES_MAX`` bytes."""
         size = self._log.stat().st_size
         if size == self._read_bytes:
             return ""

@@ -1,4 +1,7 @@
-"""The socket over which a program from ``kubesim go build`` gets the time. go/kubesim_clock.go describes the protocol."""
+"""The Unix socket over which kubesim sets the clock of a Go program that was built with ``kubesim go build``.
+
+The program responds to each new time with its pending timers. go/kubesim_clock.go is the other end, and describes the protocol.
+"""
 
 import math
 import os
@@ -9,8 +12,8 @@ from typing import NamedTuple
 VARIABLE = "KUBESIM_CLOCK"
 
 
-class Reading(NamedTuple):
-    """What a program waits for."""
+class ClockReport(NamedTuple):
+    """A program's response to a new time: the timers and the network calls that it waits for."""
 
     call_seconds: float  # the real age of its latest unanswered request to another server; infinite if there is none
     renewal_ns: int  # when it next renews a leader election Lease; centuries ahead if it holds none
@@ -18,17 +21,17 @@ class Reading(NamedTuple):
 
 
 class ClockLink:
-    """Gives the time to one process at a time, until ``close``.
+    """Sets the clock of one process at a time, until ``close``.
 
     Attributes:
-        environment: The variable that tells a program where to connect.
-        refusal: Why a program that has the clock cannot use it.
+        environment: The environment variable that holds the socket's address.
+        fallback_reason: Why a program that was built with the virtual clock stays on the real one, or "".
         has_timed_out: Whether the program has failed to respond in time.
     """
 
     def __init__(self, timeout: float, api_port: int) -> None:
         self.environment: dict[str, str] = {}
-        self.refusal = ""
+        self.fallback_reason = ""
         self.has_timed_out = False
         self._timeout = timeout
         self._api_port = api_port
@@ -43,27 +46,27 @@ class ClockLink:
             self.environment[VARIABLE] = f"@{self._name}"
 
     def accept(self, now_ns: int) -> bool:
-        """Whether a process has connected and now follows the cluster's clock."""
+        """Accept a waiting process and send it the time. Return whether one has connected and now uses the cluster's clock."""
         connection = self._next_connection()
         if connection is None:
             return False
-        self._hang_up()
+        self._disconnect()
         self._connection = connection
         connection.settimeout(self._timeout)
         response = self._exchange(now_ns)
         if response != "ok":
-            self.refusal = response
+            self.fallback_reason = response
         return response == "ok"
 
-    def set(self, now_ns: int) -> Reading | None:
-        """Move the program's clock forward. Return what it waits for, or None if it does not respond."""
+    def set(self, now_ns: int) -> ClockReport | None:
+        """Move the program's clock forward. Return its report, or None if it does not respond."""
         response = self._exchange(now_ns)
         if not response:
             return None
         if (other := self._next_connection()) is not None:  # a second process stays on the real clock
             other.close()
         call_ms, renewal_ns, *timers_ns = map(int, response.split())
-        return Reading(call_ms / 1000 if call_ms >= 0 else math.inf, renewal_ns, timers_ns)
+        return ClockReport(call_ms / 1000 if call_ms >= 0 else math.inf, renewal_ns, timers_ns)
 
     def _next_connection(self) -> socket.socket | None:
         try:
@@ -81,14 +84,14 @@ class ClockLink:
             self.has_timed_out = isinstance(error, TimeoutError)
             return ""
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
     def close(self) -> None:
-        """Close the sockets. A program that follows the clock exits."""
-        self._hang_up()
+        """Close the sockets. A connected program then exits."""
+        self._disconnect()
         if self._listener is not None:
             self._listener.close()
             self._listener = None

@@ -1,4 +1,8 @@
-"""How time passes for a program: in step with real time, or on the cluster's virtual clock."""
+"""The interfaces between ``ProcessOperator``, which runs an external operator (the program), and its two clocks.
+
+``RealClock`` lets the cluster's time pass in step with real time, and ``VirtualClock`` makes a Go program use the cluster's time. A turn is
+a simulation event in which the cluster's clock is paused, the program gets its watch events, and its requests are served.
+"""
 
 from collections.abc import Callable
 from typing import Protocol
@@ -14,32 +18,32 @@ class Clock(Protocol):
     """Decides when the cluster's clock may move on, and how far."""
 
     def seconds(self) -> float:
-        """The program's monotonic time."""
+        """Return the program's monotonic time."""
 
     def turn(self) -> None:
-        """Let the program react to what has happened, and plan its next turn."""
+        """Serve the program until it is idle, and schedule its next turn."""
 
-    def on_change(self, is_outside: bool) -> None:
-        """Note a change of the cluster. ``is_outside`` if the user or a fault made it."""
+    def on_change(self, is_external: bool) -> None:
+        """Record a change of the cluster. ``is_external`` is true if the user's test or a fault made it."""
 
     def before_run(self, until_ns: int) -> None:
-        """Note that the cluster is about to run until a time."""
+        """Record that the cluster is about to run, at most until ``until_ns``."""
 
     def wait(self, until_seconds: float) -> None:
-        """Let some of the program's time pass, and serve it, while the cluster's clock is paused."""
+        """Serve the program while its own time passes, at most to ``until_seconds``. The cluster's clock stays paused."""
 
     def catch_up(self) -> None:
-        """Give the program the cluster's time."""
+        """Set the program's clock to the cluster's time."""
 
     def busy_until_ns(self) -> int:
         """The time up to which the cluster has to run before it counts as converged."""
 
     def caveats(self) -> dict[str, str]:
-        """What could not be checked on this clock, by name."""
+        """Return a warning for each thing that could not be checked on this clock, keyed by the warning's name."""
 
 
 class Program(Protocol):
-    """What a clock uses of ``ProcessOperator``."""
+    """The members of ``ProcessOperator`` that a clock uses."""
 
     name: str
     kernel: Kernel
@@ -48,31 +52,31 @@ class Program(Protocol):
     requests: Requests
     leases: HeldLeases
     clock: Clock
-    real_patience: float
+    real_patience: float  # the ``patience`` option: how many real seconds to wait for the program
 
     @property
     def is_up(self) -> bool:
-        """Whether its process runs."""
+        """Whether the program's process is running."""
 
     @property
     def is_in_webhook(self) -> bool:
-        """Whether a call of one of its webhooks waits for the response."""
+        """Whether the apiserver is waiting for a response from one of the program's webhooks."""
 
     @property
     def process_ids(self) -> frozenset[int]:
-        """Its processes, as of the last time that it was idle."""
+        """The ids of the program's process and its descendants, as of the last time that it was idle."""
 
     def set_timer(self, time_ns: int | None, function: Callable[[], object] = bool) -> None:
-        """Replace its one background timer in the cluster."""
+        """Schedule ``function`` in the simulation, and cancel what an earlier call has scheduled. None only cancels."""
 
     def serve_for(self, seconds: float) -> None:
-        """Answer what arrives within so many real seconds, or until the cluster changes."""
+        """Serve requests for ``seconds`` of real time, or until the cluster changes."""
 
     def serve_until_idle(self) -> bool:
-        """Answer requests until all its threads sleep. False if it goes on asking, or has ended."""
+        """Serve requests until all threads of the program sleep. Return False if it keeps sending requests, or has exited."""
 
     def waits_only_for_the_cluster(self) -> bool:
-        """Whether it is certain that it has no timer, and no connection to another server."""
+        """Return True only if the program certainly has no timer, and no connection to another server."""
 
     def on_clock_lost(self) -> None:
-        """The process that had the virtual clock has ended, or hangs. A script may still start another."""
+        """Handle a process that no longer responds on the clock's socket. If the program is a script, it may start another process."""

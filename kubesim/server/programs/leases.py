@@ -1,4 +1,4 @@
-"""Leader election across a crash."""
+"""Tracks the leader election Leases of an external operator (the program), so that it can lead again at once after a crash."""
 
 from kubesim.api import meta
 from kubesim.apiserver.requests import Request
@@ -11,17 +11,17 @@ LEASES = "leases.coordination.k8s.io"
 class HeldLeases:
     """The Leases that a program holds.
 
-    After a restart it would wait until its own Lease expires, usually for 15 s. That outlasts its patience, and the faults that follow a
-    restart. Releasing the Lease is the same as a shorter lease duration, since the former holder is dead.
+    After a restart, the program would wait until its former Lease expires, usually for 15 s. That is longer than kubesim waits for it, and
+    than the faults that follow a restart. So the Lease is released, which is safe because the former holder is dead.
 
     Attributes:
-        is_contended: Whether another client has requested one of them, and would take it if it were not renewed in time.
+        is_contended: Whether another client has requested one of the Leases, and would take it if it were not renewed in time.
     """
 
     def __init__(self, plane: ControlPlane) -> None:
         self.is_contended = False
         self._plane = plane
-        self._holders: dict[tuple[str, str], str] = {}
+        self._holders: dict[tuple[str, str], str] = {}  # (namespace, name) -> the holderIdentity that the program last wrote
 
     def on_write(self, lease: Object) -> None:
         """Record a Lease that the program has written."""
@@ -34,7 +34,7 @@ class HeldLeases:
         return is_held
 
     def release(self) -> None:
-        """Release those that no other candidate has taken meanwhile."""
+        """Clear the holder of each Lease, unless another candidate has acquired it meanwhile."""
         holders, self._holders = self._holders, {}
         for (namespace, name), holder in holders.items():
             if holder and _holder(self._plane.apiserver.peek(LEASES, namespace, name) or {}) == holder:

@@ -1,4 +1,8 @@
-"""Run any program as an operator. It gets a kubeconfig, and runs in alternation with the simulation."""
+"""Runs a command line as an operator of a simulated cluster. ``Cluster.add_operator`` and ``kubesim explore`` use it.
+
+The process (the program) gets a kubeconfig for a loopback server. It alternates with the simulation: in each turn the cluster's clock is
+paused, and the program's requests are served until all its threads sleep. A ``Clock`` schedules the turns.
+"""
 
 import shlex
 import time
@@ -30,15 +34,16 @@ POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
 SILENCE_SECONDS = 0.02  # without /proc, a program counts as idle after this long without a request
 REQUESTS_MAX = 100  # in one turn, for a program that never sleeps
 START_STEP_NS = 100 * MILLISECOND
-START_QUIET_SECONDS = 0.25  # without a new request, after which a program has started
+START_QUIET_SECONDS = 0.25  # a program counts as started after this long without a request of a new kind
 
 
 class ProcessOperator(Operator, ExternalProgram):
     """Runs ``command`` with KUBECONFIG set.
 
     Attributes:
-        clock: Chosen at each start, by whether the program connects to the virtual clock.
-        real_patience: The ``patience`` that was asked for. On the virtual clock it applies only to calls to other servers.
+        clock: A ``VirtualClock`` if the program connects to kubesim's clock socket when it starts, and otherwise a ``RealClock``.
+        real_patience: The ``patience`` argument: how many real seconds to wait for the program after a change. On the virtual clock it
+            applies only to the program's calls to other servers and to its subprocesses.
     """
 
     clock: Clock
@@ -58,7 +63,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self._child: Child | None = None
         self._link: ClockLink | None = None
         self.leases = HeldLeases(supervisor.plane)
-        self._has_begun = False  # whether it has requested a resource
+        self._has_requested = False  # whether the current process has requested a resource
         self._progress_count = self._attempt_count = 0
         self._ports: frozenset[int] = frozenset()
         supervisor.faults.observers.append(self._on_attempt)
@@ -87,7 +92,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self._spawn()
         self._choose_clock(start_seconds if self.start_count == 1 else None)
         if self.is_up and self.start_count == 1 and not self.kernel.is_running:
-            self._run_start(start_seconds + self.timeout)
+            self._run_until_started(start_seconds + self.timeout)
 
     def _spawn(self) -> None:
         endpoint = self.gateway.endpoint
@@ -97,7 +102,7 @@ class ProcessOperator(Operator, ExternalProgram):
             self._child = Child(self._command, env, endpoint.home / "output")
         except OSError as error:
             raise OperatorError(f"{self.name} did not start: {shlex.join(self._command)}: {error.strerror}") from None
-        self.gateway.is_open, self._has_begun = True, False
+        self.gateway.is_open, self._has_requested = True, False
 
     def _choose_clock(self, start_seconds: float | None = None) -> None:
         """Serve until the program connects to the virtual clock, or requests a resource first."""
@@ -109,7 +114,7 @@ class ProcessOperator(Operator, ExternalProgram):
                 return
             if self._attempt_count > count or not self.is_up:
                 self.patience, self.wall_clock_ns = self.real_patience, time.time_ns
-                self.clock = RealClock(self, self._link.refusal, start_seconds or time.monotonic())
+                self.clock = RealClock(self, self._link.fallback_reason, start_seconds or time.monotonic())
                 self._link.close()
                 return
             if time.monotonic() > deadline:
@@ -119,21 +124,21 @@ class ProcessOperator(Operator, ExternalProgram):
             self._child.tree.find_pids()
         self.clock = VirtualClock(self, self._link)
 
-    def _run_start(self, deadline: float) -> None:
+    def _run_until_started(self, deadline: float) -> None:
         """Run the cluster until the program has filled its caches and serves its webhooks."""
-        news_count, quiet_seconds = -1, 0.0
+        novel_count, quiet_seconds = -1, 0.0
         while self.is_up:
-            if self.requests.news_count != news_count:
-                news_count, quiet_seconds = self.requests.news_count, self.clock.seconds()
+            if self.requests.novel_count != novel_count:
+                novel_count, quiet_seconds = self.requests.novel_count, self.clock.seconds()
             silence = self.clock.seconds() - quiet_seconds
-            if self._has_begun and silence > START_QUIET_SECONDS and (silence > self.real_patience or self.webhooks.is_ready()):
+            if self._has_requested and silence > START_QUIET_SECONDS and (silence > self.real_patience or self.webhooks.is_ready()):
                 return
             if time.monotonic() > deadline:
-                if self._has_begun:
+                if self._has_requested:
                     return
                 raise self._not_started()
             if self.wall_clock_ns is not None:
-                self._on_change(is_outside=True)  # so that the cluster stays in step
+                self._on_change(is_external=True)  # so that the cluster stays in step
             self.before_run(self.kernel.now_ns + START_STEP_NS)
             self.kernel.run_due(self.kernel.now_ns + START_STEP_NS)
 
@@ -176,7 +181,7 @@ class ProcessOperator(Operator, ExternalProgram):
         self.disruption_count += 1
         self.requests.release()
         self.supervisor.progress.note(self.kernel.now_ns)
-        self._on_change(is_outside=True)
+        self._on_change(is_external=True)
         self.wakeup.set()
 
     # -- time --
@@ -190,14 +195,14 @@ class ProcessOperator(Operator, ExternalProgram):
             self.clock.before_run(until_ns)
 
     def busy_until_ns(self) -> int:
-        return self.clock.busy_until_ns() if self.is_up and not self.requests.is_held else 0
+        return self.clock.busy_until_ns() if self.is_up and not self.requests.is_paused else 0
 
     def linger(self) -> None:
-        self._on_change(is_outside=True)
+        self._on_change(is_external=True)
 
-    def _on_change(self, is_outside: bool) -> None:
+    def _on_change(self, is_external: bool) -> None:
         if self.is_up and hasattr(self, "clock"):
-            self.clock.on_change(is_outside)
+            self.clock.on_change(is_external)
 
     def _on_attempt(self, attempt: Attempt, fault: str) -> None:
         if attempt.user != self.name:
@@ -206,10 +211,10 @@ class ProcessOperator(Operator, ExternalProgram):
             return
         if attempt.verb != "event":
             self._read_output()
-            self._has_begun = True
+            self._has_requested = True
             self._attempt_count += 1
         if fault:
-            self._on_change(is_outside=True)
+            self._on_change(is_external=True)
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         self.requests.on_write(request.resource, revision)
@@ -217,7 +222,7 @@ class ProcessOperator(Operator, ExternalProgram):
             self.leases.on_write(obj)
         if self._progress_count != self.supervisor.progress.count:
             self._progress_count = self.supervisor.progress.count
-            self._on_change(is_outside=request.user == USER)
+            self._on_change(is_external=request.user == USER)
 
     # -- serving --
 
@@ -260,14 +265,14 @@ class ProcessOperator(Operator, ExternalProgram):
         """Serve the pending requests; return whether the program still runs."""
         self.gateway.loop.run_until_idle()
         if self._child is not None and (status := self._child.exit_status()) is not None:
-            self.on_exit(f"{'has exited' if self._has_begun else 'did not start: it exited'} with status {status}")
+            self.on_exit(f"{'has exited' if self._has_requested else 'did not start: it exited'} with status {status}")
         return self.is_up
 
     def _read_output(self) -> None:
-        """Take what it has printed since the last call. What precedes its first request is start-up, and stays out of the log."""
+        """Record what the program has printed since the last call. Output before its first request is left out of ``log``."""
         if self._child is not None and (text := self._child.new_output()):
             self.record(text)
-            if self._has_begun:
+            if self._has_requested:
                 self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
 
     def waits_only_for_the_cluster(self) -> bool:
@@ -276,11 +281,11 @@ class ProcessOperator(Operator, ExternalProgram):
         return self._child.tree.socket_count() <= self.gateway.connection_count + len(self._ports or self.listening_ports())
 
     def listens_on(self, port: int) -> bool:
-        """Whether it listens on a port, or did before a crash. True if the system cannot report that."""
+        """Return whether the program listens on a port, or did before a crash. Without /proc this is always True."""
         return port in self._ports or port in self.listening_ports() or not procfs.IS_AVAILABLE
 
     def listening_ports(self) -> frozenset[int]:
-        """Look for new ports, and return all."""
+        """Return all ports on which the program has been seen to listen, including before a crash."""
         if self._child is not None:
             self._ports |= self._child.tree.listening_ports()
         return self._ports

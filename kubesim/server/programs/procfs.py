@@ -1,4 +1,7 @@
-"""What Linux's /proc tells about a process and its descendants: whether they sleep, and where they listen."""
+"""Reads from Linux's /proc whether a process and its descendants sleep, and on which ports they listen.
+
+This lets kubesim detect that an external operator is idle without waiting for a fixed time.
+"""
 
 import os
 import platform
@@ -13,7 +16,8 @@ LISTENING = "0A"
 PROCESS_CPU_CLOCK = 2  # CPUCLOCK_SCHED
 WAKING_DESCRIPTORS = {"anon_inode:[timerfd]", "anon_inode:inotify", "anon_inode:[signalfd]"}
 NULL, MINUS_ONE = (0,), (2**32 - 1, 2**64 - 1)
-BLOCKING_CALLS: dict[int, tuple[int, tuple[int, ...]]] = {  # of x86-64: which argument is the timeout, and its values for none
+# System call number on x86-64 -> the position of its timeout argument (0 if it has none), and the values that mean "no timeout".
+BLOCKING_CALLS: dict[int, tuple[int, tuple[int, ...]]] = {
     **dict.fromkeys((0, 43, 45, 61, 288), (0, ())),  # read, accept, recvfrom, wait4, accept4
     7: (3, MINUS_ONE),  # poll
     202: (4, NULL),  # futex
@@ -73,6 +77,7 @@ class ProcessTree:
     def listening_ports(self) -> set[int]:
         """The TCP ports on which the processes listen. O(sockets of the machine)."""
         targets = {_target(path) for pid in self.find_pids() for path in _entries(f"/proc/{pid}/fd")}
+        # In a row of /proc/net/tcp, column 1 is the local address and port, 3 is the state, and 9 is the socket's inode.
         return {int(row[1].rpartition(":")[2], 16) for row in _tcp_rows() if row[3] == LISTENING and f"socket:[{row[9]}]" in targets}
 
 

@@ -1,4 +1,7 @@
-"""The requests of a program on their way to the apiserver: counted, and held while it is paused. Also the order of its watch events."""
+"""ASGI middleware between an external operator (the program) and the simulated apiserver.
+
+It counts the program's requests, blocks them while a fault pauses the program, and sends watch events one watch at a time.
+"""
 
 import asyncio
 import select
@@ -18,25 +21,27 @@ Callbacks = list[Callable[[], object]]
 
 
 class Requests:
-    """Takes over ``gateway.serve``.
+    """Installs itself as the request handler of ``gateway``.
 
     Attributes:
-        count: The requests so far.
-        news_count: Those that differ from all others since the last change of the cluster, except for Leases.
+        count: The number of requests so far.
+        novel_count: The number of requests whose method and path were new since the last change of the cluster. Requests for Leases are not
+            counted. A program that only polls or renews its Lease does not raise this number.
     """
 
     def __init__(self, gateway: Gateway, progress: Progress, is_in_webhook: Callable[[], bool]) -> None:
-        self.count = self.news_count = 0
+        self.count = self.novel_count = 0
         self._gateway = gateway
         self._progress = progress
         self._is_in_webhook = is_in_webhook
         self._seen: set[tuple[str, str]] = set()
         self._seen_count = -1  # the progress count to which ``_seen`` belongs
-        self._hold_count = 0
+        self._pause_count = 0
         self._released = asyncio.Event()
         self._current: ContextVar[Callbacks | None] = ContextVar("request", default=None)
         self._first_writes: dict[str, int] = {}  # plural -> the revision of its first write that has not been sent
-        self._outbox: list[tuple[int, asyncio.Future[None]]] | None = None
+        # Within ``events_in_order``: for each watch with unsent events, their first revision and the future that releases the watch.
+        self._waiting_watches: list[tuple[int, asyncio.Future[None]]] | None = None
         gateway.serve = self._serve
 
     @property
@@ -45,26 +50,28 @@ class Requests:
         return self._current.get()
 
     @property
-    def is_held(self) -> bool:
+    def is_paused(self) -> bool:
         """Whether the program is paused."""
-        return self._hold_count > 0
+        return self._pause_count > 0
 
     @property
     def is_any_open(self) -> bool:
-        """Whether it waits for a response, other than of a watch."""
+        """Whether the program waits for a response to a request other than a watch."""
         return self._gateway.open_count > len(self._gateway.app.streams)
 
     def hold(self) -> None:
-        """Stop its watches, and let its requests wait. It keeps its Leases and answers webhooks, as a second replica would."""
-        self._hold_count += 1
+        """Pause the program: freeze its watches and block its requests. It still renews Leases and serves webhooks, as a second replica
+        would.
+        """
+        self._pause_count += 1
         self._released.clear()
         for stream in self._gateway.app.streams:
             stream.freeze()
 
     def release(self) -> None:
         """Undo ``hold``. A watch that has missed events expires, so the program lists again and sees only the last state."""
-        self._hold_count -= 1
-        if not self._hold_count:
+        self._pause_count -= 1
+        if not self._pause_count:
             self._released.set()
             for stream in self._gateway.app.streams:
                 stream.thaw()
@@ -75,33 +82,33 @@ class Requests:
 
     @contextmanager
     def events_in_order(self) -> Iterator[None]:
-        """Let each watch wait for ``send_next_events``.
+        """Within this context, each watch waits for ``send_next_events`` before it sends.
 
-        Events that arrive together race in the program's informers. Its requests would then differ between runs, and faults are placed by
-        counting those.
+        Events that arrive together race in the program's informers. Its requests would then differ between runs, but ``explore`` places a
+        fault by counting requests.
         """
-        self._outbox = []
+        self._waiting_watches = []
         try:
             yield
         finally:
             while self.send_next_events():
                 pass
-            self._outbox = None
+            self._waiting_watches = None
 
     def send_next_events(self) -> bool:
         """Release the watch with the oldest events; False if none waits."""
-        if not self._outbox:
+        if not self._waiting_watches:
             return False
-        self._outbox.sort(key=itemgetter(0))
-        turn = self._outbox.pop(0)[1]
+        self._waiting_watches.sort(key=itemgetter(0))
+        turn = self._waiting_watches.pop(0)[1]
         if not turn.done():
             turn.set_result(None)
         return True
 
     async def _send_in_order(self, plural: str, send: Send, message: MutableMapping[str, Any]) -> None:
-        if self._outbox is not None and message.get("body") and plural in self._first_writes:
+        if self._waiting_watches is not None and message.get("body") and plural in self._first_writes:
             turn = self._gateway.loop.create_future()
-            self._outbox.append((self._first_writes[plural], turn))
+            self._waiting_watches.append((self._first_writes[plural], turn))
             await turn
             self._first_writes.pop(plural, None)
         await send(message)
@@ -110,12 +117,12 @@ class Requests:
         method, is_lease = scope.get("method", "GET"), scope["path"].startswith("/apis/coordination.k8s.io/")
         self.count += 1
         if not is_lease:
-            self._note(method, scope["path"])
+            self._count_if_novel(method, scope["path"])
         is_watch = scope["type"] == "http" and b"watch=" in scope["query_string"]
         if is_watch:
             send = partial(self._send_in_order, scope["path"].rpartition("/")[2], send)
         is_for_webhook = method == "GET" and not is_watch and self._is_in_webhook()
-        if self.is_held and not is_lease and not is_for_webhook:
+        if self.is_paused and not is_lease and not is_for_webhook:
             await self._released.wait()
         at_end: Callbacks = []
         token = self._current.set(None if method == "GET" else at_end)
@@ -126,10 +133,10 @@ class Requests:
             for function in at_end:
                 function()
 
-    def _note(self, method: str, path: str) -> None:
+    def _count_if_novel(self, method: str, path: str) -> None:
         if self._seen_count != self._progress.count:
             self._seen_count, self._seen = self._progress.count, set()
-        self.news_count += (method, path) not in self._seen
+        self.novel_count += (method, path) not in self._seen
         self._seen.add((method, path))
 
 

@@ -18,7 +18,7 @@ HORIZON_NS = 100 * 365 * 24 * HOUR  # a later timer is never scheduled
 
 
 class VirtualClock(Clock):
-    """Sets the program's clock before each turn, and reads its next timer afterwards."""
+    """Sets the program's clock before each turn, and reads its pending timers afterwards."""
 
     def __init__(self, operator: Program, link: ClockLink) -> None:
         self._operator = operator
@@ -27,80 +27,83 @@ class VirtualClock(Clock):
         self._now_ns = self._kernel.now_ns  # the program's time, which is ahead of the cluster's while a webhook waits for a timer
         self._timers = PendingTimers(self._now_ns)
         self._start_ns = self._now_ns
-        self._until_ns = 0
-        self._news = -1
-        self._call_seconds = math.inf
-        self._known_processes = operator.process_ids  # a script and its other commands, as opposed to subprocesses that do some work
-        self._given_up_seconds = 0.0  # the calls that are older have had their patience
+        self._until_ns = 0  # where the current ``run_*`` call of the cluster ends
+        self._novel_count = -1  # ``Requests.novel_count`` at the last turn
+        self._call_seconds = math.inf  # the real age of the program's latest unanswered call to another server
+        self._known_processes = operator.process_ids  # present from the start, such as a wrapper script; these are not waited for
+        self._gave_up_at_seconds = 0.0  # when a wait last timed out, in real time; older calls are not waited for again
         operator.wakeup.set()
 
     def seconds(self) -> float:
         return (max(self._now_ns, self._kernel.now_ns) - self._start_ns) / SECOND
 
-    def on_change(self, is_outside: bool) -> None:
+    def on_change(self, is_external: bool) -> None:
         if self._timers.activity_ns != self._kernel.now_ns:
             self._timers.note_activity(self._kernel.now_ns)
-            self._plan()
+            self._schedule_turn()
 
     def before_run(self, until_ns: int) -> None:
         self._until_ns = until_ns
-        self._plan()
+        self._schedule_turn()
 
     def turn(self) -> None:
-        if self._operator.requests.is_held:
+        if self._operator.requests.is_paused:
             self._operator.serve_for(0)
             return
         self.catch_up()
-        self._settle()
-        if self._news != self._operator.requests.news_count or self._kernel.now_ns <= self._operator.supervisor.faults.held_until_ns:
-            self._news = self._operator.requests.news_count
+        self._serve_until_settled()
+        if (
+            self._novel_count != self._operator.requests.novel_count
+            or self._kernel.now_ns <= self._operator.supervisor.faults.held_until_ns
+        ):
+            self._novel_count = self._operator.requests.novel_count
             self._timers.note_activity(self._kernel.now_ns)
-        self._plan()
+        self._schedule_turn()
 
     def catch_up(self) -> None:
         if self._now_ns < self._kernel.now_ns:
-            self._set(self._kernel.now_ns)
+            self._send_time(self._kernel.now_ns)
 
     def wait(self, until_seconds: float) -> None:
         until_ns = self._start_ns + int(until_seconds * SECOND) + MILLISECOND
-        self._settle()
+        self._serve_until_settled()
         if self._operator.is_in_webhook:
-            self._set(min(self._timers.next_ns + MILLISECOND, until_ns))
+            self._send_time(min(self._timers.next_ns + MILLISECOND, until_ns))
         self._operator.serve_until_idle()
 
     @property
     def _is_current(self) -> bool:
         return self._operator.is_up and self._operator.clock is self
 
-    def _settle(self) -> None:
-        """Serve until the program is idle. It gets its patience, in real time, for a call to another server or a subprocess."""
+    def _serve_until_settled(self) -> None:
+        """Serve until the program is idle. Wait up to ``real_patience`` seconds for its subprocesses and its calls to other servers."""
         operator, start = self._operator, time.monotonic()
         while operator.serve_until_idle():
-            self._set(self._now_ns)
-            is_calling = self._call_seconds < time.monotonic() - self._given_up_seconds
+            self._send_time(self._now_ns)
+            is_calling = self._call_seconds < time.monotonic() - self._gave_up_at_seconds
             is_calling |= not operator.process_ids <= self._known_processes
             if not is_calling or not self._is_current:
                 return
             if time.monotonic() - start > operator.real_patience:
-                self._given_up_seconds, self._known_processes = time.monotonic(), operator.process_ids
+                self._gave_up_at_seconds, self._known_processes = time.monotonic(), operator.process_ids
                 return
             operator.serve_for(CALL_POLL_SECONDS)
         self._timers.update(self._now_ns, self._now_ns, [self._now_ns])  # it polls without a pause
 
-    def _set(self, now_ns: int) -> None:
+    def _send_time(self, now_ns: int) -> None:
         self._now_ns = max(self._now_ns, now_ns)
         if not self._is_current:
             return
-        reading = self._link.set(self._now_ns)
-        if reading is None:
+        report = self._link.set(self._now_ns)
+        if report is None:
             self._operator.on_clock_lost()
         else:
-            self._call_seconds = reading.call_seconds
-            self._timers.update(self._now_ns, reading.renewal_ns, reading.timers_ns)
+            self._call_seconds = report.call_seconds
+            self._timers.update(self._now_ns, report.renewal_ns, report.timers_ns)
 
-    def _plan(self) -> None:
+    def _schedule_turn(self) -> None:
         operator = self._operator
-        if not self._is_current or operator.requests.is_held:
+        if not self._is_current or operator.requests.is_paused:
             return
         due_ns = max(self._timers.next_ns, self._now_ns + 1)
         if operator.requests.is_any_open:  # the clock must not jump past the deadline of a request
@@ -119,4 +122,4 @@ class VirtualClock(Clock):
     def caveats(self) -> dict[str, str]:
         name, patience = self._operator.name, self._operator.real_patience
         text = f"{name} waited more than {patience:g} s (--patience) for another server or a subprocess, and its clock moved on meanwhile"
-        return {"slow-call": text} if self._given_up_seconds else {}
+        return {"slow-call": text} if self._gave_up_at_seconds else {}

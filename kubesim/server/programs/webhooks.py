@@ -1,4 +1,7 @@
-"""The apiserver's calls to the webhooks of a program. They go over loopback, and only to ports on which the program listens."""
+"""Sends the simulated apiserver's admission and conversion webhook calls to an external operator (the program).
+
+Calls go over loopback, and only to ports on which the program listens. All other calls are passed on to the previous webhook client.
+"""
 
 import asyncio
 import ssl
@@ -28,20 +31,20 @@ CERT_DIR = Path("k8s-webhook-server", "serving-certs")  # its default too, below
 CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistration.k8s.io" for kind in ("mutating", "validating"))
 
 
-def configured(server: ApiServer) -> Iterator[Question]:
-    """An empty call of each admission and conversion webhook in the cluster that no Python function answers."""
+def configured_webhooks(server: ApiServer) -> Iterator[Question]:
+    """Yield a request without a body for each admission and conversion webhook in the cluster that no Python function handles."""
     hooks = (hook for resource in CONFIGURATIONS for each in server.peek_all(resource) for hook in each.get("webhooks") or ())
     conversions = filter(None, map(client_of, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
     questions = (posted(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
-    return (question for question in questions if not server.outside.functions.knows(question))
+    return (request for request in questions if not server.outside.functions.knows(request))
 
 
-def local_port(server: ApiServer, question: Question) -> int | None:
+def local_port(server: ApiServer, request: Question) -> int | None:
     """The port on this machine that a call is meant for; None if it is for another machine."""
-    if question.service is None:
-        url = urlsplit(question.url)
+    if request.service is None:
+        url = urlsplit(request.url)
         return url.port or 443 if is_loopback(url.hostname or "") else None
-    namespace, name, port = question.service
+    namespace, name, port = request.service
     service = server.peek("services", namespace, name)
     if service is None:  # as in the manifests that controller-gen writes
         return DEFAULT_PORT
@@ -60,10 +63,10 @@ def _named_port(server: ApiServer, namespace: str, name: str) -> int:
 
 
 class ProgramWebhooks(Interposed):
-    """Answers the calls that are for a port of the program.
+    """The apiserver's webhook client for the calls that lead to a port of the program.
 
     Attributes:
-        open_count: The calls that wait for a response.
+        open_count: The number of calls that wait for a response.
     """
 
     def __init__(self, server: ApiServer, operator: "ProcessOperator") -> None:
@@ -72,24 +75,28 @@ class ProgramWebhooks(Interposed):
         self._operator = operator
         self.functions.simulated.programs.append(self.serves)
 
-    def serves(self, question: Question) -> bool:
+    def serves(self, request: Question) -> bool:
         """Whether a call is for the program, also while that is down."""
-        port = None if question.user is not None or self.others.knows(question) else local_port(self._server, question)
+        port = None if request.user is not None or self.others.knows(request) else local_port(self._server, request)
         return port is not None and self._operator.listens_on(port)
 
-    def ask(self, question: Question) -> Reply | None:
-        """Run the program until it has responded. None during one of its own requests, which must not block the others."""
+    def ask(self, request: Question) -> Reply | None:
+        """Call a webhook, and run the program until it has responded.
+
+        Return None while a request of the program is being handled, since blocking would stall its other requests. The apiserver then uses
+        ``ask_later``.
+        """
         operator = self._operator
-        if not self.serves(question):
-            return self.others.ask(question)
+        if not self.serves(request):
+            return self.others.ask(request)
         if operator.gateway.loop.is_running():
             return None
         if not operator.is_up:
-            return self._refusal(question)
+            return self._connection_refused(request)
         replies: list[Reply] = []
         operator.clock.catch_up()
-        end_seconds = operator.clock.seconds() + question.timeout_ns / SECOND
-        task = self._send(question, replies.append)
+        end_seconds = operator.clock.seconds() + request.timeout_ns / SECOND
+        task = self._send(request, replies.append)
         operator.serve_until_idle()
         while not replies and operator.is_up and operator.clock.seconds() < end_seconds:
             operator.clock.wait(end_seconds)
@@ -97,13 +104,13 @@ class ProgramWebhooks(Interposed):
         operator.wakeup.set()
         return replies[0] if replies else Reply(failure=DEADLINE)
 
-    def ask_later(self, question: Question, done: Done) -> None:
-        """Post the question; ``done`` gets the response within its timeout."""
+    def ask_later(self, request: Question, done: Done) -> None:
+        """Start a webhook call. ``done`` is called with the response, or with a failure when the call times out."""
         operator = self._operator
-        if not self.serves(question):
-            self.others.ask_later(question, done)
+        if not self.serves(request):
+            self.others.ask_later(request, done)
             return
-        task = self._send(question, done)
+        task = self._send(request, done)
 
         def time_out() -> None:
             if not task.done():
@@ -111,41 +118,45 @@ class ProgramWebhooks(Interposed):
                 done(Reply(failure=DEADLINE))
 
         if operator.wall_clock_ns is None:  # otherwise the call times out in real time
-            timer = operator.kernel.after(question.timeout_ns, time_out)
+            timer = operator.kernel.after(request.timeout_ns, time_out)
             task.add_done_callback(lambda _: task.cancelled() or operator.kernel.cancel(timer))
 
     def is_ready(self) -> bool:
         """Whether the program listens on one of the local ports to which the cluster's webhooks lead, if there are any."""
-        wanted = {port for question in configured(self._server) if (port := local_port(self._server, question))}
+        wanted = {port for request in configured_webhooks(self._server) if (port := local_port(self._server, request))}
         return not wanted or any(map(self._operator.listens_on, wanted))
 
     def certificate_environment(self) -> dict[str, str]:
-        """Write a serving certificate, and return the variables that lead to it. controller-runtime finds it if it has no other."""
+        """Write a serving certificate, and return the environment variables that point to it.
+
+        If a webhook has no caBundle and controller-runtime's default folder has no certificate, TMPDIR is set so that controller-runtime
+        finds this one.
+        """
         home = self._operator.gateway.endpoint.home
         folder = home / "tmp" / CERT_DIR
         folder.mkdir(parents=True, exist_ok=True)
         for name in ("tls.crt", "tls.key"):
             (folder / name).write_bytes((home / "server.pem").read_bytes())
-        is_needed = any(not each.authority.strip() for each in configured(self._server))
+        is_needed = any(not each.authority.strip() for each in configured_webhooks(self._server))
         has_own = Path(tempfile.gettempdir(), CERT_DIR, "tls.crt").exists()
         return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(home / "tmp")} if is_needed and not has_own else {})
 
     def caveats(self) -> dict[str, str]:
         """A warning if the program has a webhook server that nothing calls."""
-        if DEFAULT_PORT not in self._operator.listening_ports() or any(map(self.serves, configured(self._server))):
+        if DEFAULT_PORT not in self._operator.listening_ports() or any(map(self.serves, configured_webhooks(self._server))):
             return {}
         return {"webhooks-not-called": f"{self._operator.name} listens on port {DEFAULT_PORT}, but no webhook of the scenario leads there"}
 
-    def _refusal(self, question: Question) -> Reply:
-        return Reply(failure=f"dial tcp {HOST}:{local_port(self._server, question)}: connect: connection refused")
+    def _connection_refused(self, request: Question) -> Reply:
+        return Reply(failure=f"dial tcp {HOST}:{local_port(self._server, request)}: connect: connection refused")
 
-    def _send(self, question: Question, done: Done) -> asyncio.Task[None]:
-        port = local_port(self._server, question) or 0
-        if not question.authority.strip():  # in a real cluster, cert-manager or the program itself would fill in the caBundle
-            question = question._replace(is_insecure=True)
+    def _send(self, request: Question, done: Done) -> asyncio.Task[None]:
+        port = local_port(self._server, request) or 0
+        if not request.authority.strip():  # in a real cluster, cert-manager or the program itself would fill in the caBundle
+            request = request._replace(is_insecure=True)
 
         async def call() -> None:
-            done(await post(question, lambda: prepare(question, ("", port), partial(_connect, port), checks_time=False)))
+            done(await post(request, lambda: prepare(request, ("", port), partial(_connect, port), checks_time=False)))
 
         task = self._operator.gateway.loop.create_task(call())
         self.open_count += 1
@@ -156,7 +167,7 @@ class ProgramWebhooks(Interposed):
         self.open_count -= 1
 
     def close(self) -> None:
-        """Stop answering."""
+        """Stop routing calls to the program."""
         self.functions.simulated.programs.remove(self.serves)
         super().close()
 

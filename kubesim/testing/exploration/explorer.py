@@ -1,4 +1,7 @@
-"""Search for faults under which a controller misbehaves: each single fault, then combinations; shrink what fails."""
+"""The entry point ``explore``, which searches for faults under which a controller misbehaves.
+
+It tries each single fault and then combinations of faults, and reduces a failing combination to the fewest faults that still fail.
+"""
 
 import inspect
 from collections.abc import Callable, Iterable
@@ -7,10 +10,10 @@ from typing import TYPE_CHECKING, Any, Unpack
 from kubesim.cluster.config import Nodes, configure
 from kubesim.cluster.options import ClusterSettings
 from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.judge import Judge
 from kubesim.testing.exploration.plan import decode
 from kubesim.testing.exploration.report import Coverage, Violation
 from kubesim.testing.exploration.run import Invariant, Scenario, Setup
+from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.search import Search
 from kubesim.testing.exploration.selection import Selection, strings
 from kubesim.testing.exploration.state import VOLATILE
@@ -84,9 +87,9 @@ def explore(
     if isinstance(workers, int) and workers < 1:
         raise ValueError(f"workers is {workers}; expected 1 or more")
     try:
-        judge = Judge(Setup(scenario, checks, config, ignored, max_writes, selection))
-        search = Search(judge, accepted, keep_going, progress)
-        with open_runner(judge, search.usable(workers) if replay is None else 1) as runner:
+        checker = RunChecker(Setup(scenario, checks, config, ignored, max_writes, selection))
+        search = Search(checker, accepted, keep_going, progress)
+        with open_runner(checker, search.usable(workers) if replay is None else 1) as runner:
             search.everything(runner, max_runs, budget) if replay is None else search.only(runner, plan)
         return search.result()
     except Violation as violation:

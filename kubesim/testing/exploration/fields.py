@@ -1,4 +1,4 @@
-"""Objects as flat lists of fields, and the patterns that leave fields out of a comparison."""
+"""Flattens objects into (path, value) pairs, and applies the ``ignore`` patterns of ``explore``, which leave fields out of a comparison."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -31,15 +31,17 @@ class Ignore:
     """Patterns of the form ``path``, ``Kind:path``, ``Kind/name:path``, ``Kind`` or ``Kind/name``, with ``*`` as a wildcard."""
 
     def __init__(self, patterns: Iterable[str]) -> None:
-        self._rules: list[tuple[str | None, str, str]] = []
+        self._rules: list[tuple[str | None, str, str]] = []  # the kind (None for any), a glob for the name, and a regex for the path
         for pattern in patterns:
             found = _PATTERN.fullmatch(pattern) if pattern and isinstance(pattern, str) else None
             if found is None:
                 raise ValueError(f'ignore has {pattern!r}; expected a field such as "status.attempts" or "Secret:data", or a kind')
-            path = re.escape(found["path"].replace("[]", "[*]")).replace(r"\*", ".*").replace(r"\.", r"(?:\[[^]]*\])?\.")
+            path = re.escape(found["path"].replace("[]", "[*]")).replace(r"\*", ".*")
+            path = path.replace(r"\.", r"(?:\[[^]]*\])?\.")  # a pattern may leave out the list key before a dot
             self._rules.append((found["kind"], found["name"] or "*", path))
 
     def _paths(self, obj: Object) -> list[str]:
+        """Return the path expressions of the rules that apply to ``obj``. An empty one stands for the whole object."""
         own_kind, own_name = obj.get("kind"), obj["metadata"]["name"]
         return [path for kind, name, path in self._rules if kind in (None, own_kind) and (name == "*" or fnmatchcase(own_name, name))]
 

@@ -1,4 +1,7 @@
-"""Recognize kopf's own requests, and failures caused by kopf itself, which no handler can prevent."""
+"""Recognizes the requests that the operator framework kopf sends itself, and two failures of kopf that no handler can prevent.
+
+``explore`` reports those failures as warnings and not as violations, since the user cannot fix them.
+"""
 
 from typing import Any
 
@@ -27,10 +30,10 @@ def adds_finalizer(before: Object, after: Object) -> bool:
 
 def is_bookkeeping(before: Object, after: Object) -> bool:
     """Whether a write changed only finalizers and kopf's record of its progress."""
-    return _essence(before) == _essence(after)
+    return _without_bookkeeping(before) == _without_bookkeeping(after)
 
 
-def _essence(obj: Object) -> Object:
+def _without_bookkeeping(obj: Object) -> Object:
     metadata = {key: value for key, value in obj["metadata"].items() if key not in (*BOOKKEEPING, "finalizers")}
     metadata["annotations"] = {key: value for key, value in metadata.get("annotations", {}).items() if not _is_progress(key, value)}
     status: Any = obj.get("status") or {}
@@ -42,7 +45,7 @@ def _is_progress(key: str, value: str) -> bool:
 
 
 class SplitPatches:
-    """Finds where kopf has patched an object, but not yet its status.
+    """Finds the intervals in which kopf has patched an object, but not yet its status. A crash in such an interval loses the status.
 
     Attributes:
         spans: The ranges of request numbers between the two patches.
@@ -50,15 +53,16 @@ class SplitPatches:
 
     def __init__(self) -> None:
         self.spans: list[range] = []
+        # By object and user: the request number of the object's patch, and whether a fault hit it, so that the next patch is a retry.
         self._patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
 
     def on_patch(self, attempt: Attempt, number: int, is_hit: bool) -> None:
-        """Record one of kopf's patches, which is request ``number`` of the run."""
-        place = attempt[1:5]
-        first, is_retry = self._patches.pop(place, (None, False))
+        """Record one of kopf's patches, which is request ``number`` of the run. ``is_hit`` is true if a fault was injected into it."""
+        key = attempt[1:5]  # resource, namespace, name and user
+        first, is_retry = self._patches.pop(key, (None, False))
         if not attempt.subresource:
-            self._patches[place] = (first if is_retry else number), is_hit
+            self._patches[key] = (first if is_retry else number), is_hit
         elif first is not None:
             self.spans.append(range(first, number))
             if is_hit:
-                self._patches[place] = first, False
+                self._patches[key] = first, False

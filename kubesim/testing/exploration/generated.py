@@ -1,4 +1,8 @@
-"""Learn which names and values depend only on the seed, clock and revisions, by comparing several fault-free runs."""
+"""Finds the names and field values that a controller generates at random or from the clock, so that ``explore`` does not report them.
+
+The reference run is a run without faults. A variation repeats it with another seed, start time and revision numbers. Whatever differs
+between these runs counts as generated.
+"""
 
 import re
 from base64 import b64decode
@@ -15,7 +19,7 @@ COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equ
 _TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
 
 
-class Generated:
+class GeneratedValues:
     """The random names and values of a scenario. Comparisons ignore them, but check that a copied value still equals its source."""
 
     def __init__(self, reference: State, variations: Sequence[State]) -> None:
@@ -23,6 +27,7 @@ class Generated:
         states = [each.renamed(self._patterns) for each in (reference, *variations)]
         differences = (each for state in states[1:] for each in states[0].differences(state))
         changes = {(each.name, path, bool(old and new)) for each in differences for path, old, new in each.fields}
+        # A field that has different values is masked. It is still required to be set, unless some variation lacks it.
         self._mask: Mask = {(name, path): (name, path, False) not in changes for name, path, is_set in changes if is_set}
         self._copies = _copies(sorted(field for field, is_required in self._mask.items() if is_required), states)
 
@@ -32,6 +37,7 @@ class Generated:
         return reference.differences(state, self._mask) or list(self._broken_copies(reference, state))
 
     def _broken_copies(self, reference: State, state: State) -> Iterator[Difference]:
+        """Yield a difference for each field that should contain a copy of a generated value, but has another value."""
         reported: set[Field] = set()
         for source, copy in self._copies:
             originals, found = _values(state, source), _values(state, copy)
@@ -63,10 +69,10 @@ def _is_copied(originals: list[str], copies: list[str]) -> bool:
 
 
 def _values(state: State, field: Field) -> list[str]:
-    return [_plain(obj["kind"], field[1], value.strip("'\"")) for obj, value in state.values(*field)]
+    return [_decode_secret(obj["kind"], field[1], value.strip("'\"")) for obj, value in state.values(*field)]
 
 
-def _plain(kind: str, path: str, value: str) -> str:
+def _decode_secret(kind: str, path: str, value: str) -> str:
     with suppress(ValueError):
         if kind == "Secret" and path.startswith("data."):
             return b64decode(value, validate=True).decode()
@@ -81,11 +87,11 @@ def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePa
         stable = frozenset(ours).intersection(*others)
         for theirs in others:
             pairs = zip([name for name in ours if name not in theirs], [name for name in theirs if name not in ours])
-            found |= {NamePattern(resource, *_form(*pair), stable) for pair in pairs}
+            found |= {NamePattern(resource, *_split_names(*pair), stable) for pair in pairs}
     return tuple(sorted(found, key=lambda each: (len(each.prefix + each.suffix), each[:4])))
 
 
-def _form(one: str, two: str) -> tuple[str, str, str]:
+def _split_names(one: str, two: str) -> tuple[str, str, str]:
     """Return the common prefix of two names, a regular expression for the middle, and their common suffix, split at ``-`` or ``.``."""
     prefix = re.sub(r"[^-.]*$", "", common_start(one, two))
     suffix = re.sub(r"^[^-.]*", "", common_start(*(each[len(prefix) :][::-1] for each in (one, two)))[::-1])

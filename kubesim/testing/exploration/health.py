@@ -1,4 +1,7 @@
-"""Check that the controllers work in the fault-free run. If they do not, equal results under faults prove nothing."""
+"""Checks that the user's controllers work in the run without faults, before ``explore`` injects any.
+
+A controller that always fails, or does nothing, reaches the same state with and without faults, and would pass for the wrong reason.
+"""
 
 import re
 from collections.abc import Iterator
@@ -16,14 +19,14 @@ from kubesim.testing.exploration import frameworks
 from kubesim.testing.exploration.report import Finding
 from kubesim.testing.exploration.trace import Trace
 
-FAILURES_MAX = 3  # without a success after them
+FAILURES_MAX = 3  # this many failures, with no success after them, are serious
 WAIT_NS_MAX = MINUTE  # a handler that fails for less may only be waiting for something
 MESSAGE_CHARS_MAX = 300
 _HANDLER = re.compile(r"(?:\[(?P<object>[^]\s]+)\] )?(?P<handler>(?:Handler|Timer|Daemon) '[^']+') (?P<outcome>succeeded|failed.*)")
 
 
 @dataclass
-class _Streak:
+class _FailureStreak:
     """Failures of one request or handler since its last success."""
 
     first_ns: int
@@ -39,13 +42,13 @@ class _Streak:
         return self.count >= FAILURES_MAX and self.last_ns - self.first_ns >= WAIT_NS_MAX
 
 
-class Health:
-    """Observes the responses that the controllers of a cluster get."""
+class HealthCheck:
+    """Observes the apiserver's responses to the controllers of a cluster, and reports the requests and handlers that keep failing."""
 
     def __init__(self, cluster: Cluster, trace: Trace) -> None:
         self._cluster = cluster
         self._trace = trace
-        self._refused: dict[Attempt, _Streak] = {}
+        self._refused: dict[Attempt, _FailureStreak] = {}
         self._writers: set[str] = set()  # controllers with a successful write from their own code
         cluster.supervisor.response_observers.append(self._on_response)
 
@@ -58,7 +61,7 @@ class Health:
                 self._writers.add(attempt.user)
         elif not self._is_routine(attempt, error):
             now_ns = self._cluster.kernel.now_ns
-            self._refused.setdefault(attempt, _Streak(now_ns)).add(now_ns, f"{error.code} {error}")
+            self._refused.setdefault(attempt, _FailureStreak(now_ns)).add(now_ns, f"{error.code} {error}")
 
     def _is_routine(self, attempt: Attempt, error: ApiError) -> bool:
         """Whether a correct controller can get this error too, because the cluster changes while it works."""
@@ -72,14 +75,14 @@ class Health:
         for attempt, streak in self._refused.items():
             request = " ".join(filter(None, (attempt.verb, attempt.resource, attempt.name, attempt.subresource)))
             summary = f"{attempt.user} keeps failing: the apiserver refused {request} {streak.count} time(s), with {streak.message}"
-            is_grave = streak.count >= FAILURES_MAX or attempt.user not in self._writers
-            yield Finding("failing", summary, symptom=f"{attempt.verb}-{attempt.resource.partition('.')[0]}"), is_grave
+            is_serious = streak.count >= FAILURES_MAX or attempt.user not in self._writers
+            yield Finding("failing", summary, symptom=f"{attempt.verb}-{attempt.resource.partition('.')[0]}"), is_serious
         for controller in self._cluster.supervisor.controllers.values():
             yield from _failed_reconciles(controller) if isinstance(controller, Reconciler) else _failed_handlers(controller)
 
     def idle(self) -> Iterator[Finding]:
-        """A finding if the controllers have changed nothing, or only kopf's annotations and finalizer."""
-        if all(each.is_bookkeeping for each in self._trace.reactions):
+        """Yield a finding if the controllers have changed nothing, or only kopf's annotations and finalizer."""
+        if all(each.is_bookkeeping for each in self._trace.controller_writes):
             names = ", ".join(self._cluster.supervisor.controllers)
             hint = 'If it only acts outside the cluster, accept "idle".'
             yield Finding("idle", f"{names} does nothing: it changes no object, so faults would test nothing.\n{hint}")
@@ -87,14 +90,14 @@ class Health:
 
 def _failed_reconciles(controller: Reconciler) -> Iterator[tuple[Finding, bool]]:
     for key, (first_ns, last_ns, count) in controller.failures.items():
-        if _Streak(first_ns, last_ns, count).is_lasting:
+        if _FailureStreak(first_ns, last_ns, count).is_lasting:
             summary = f"{controller.name} keeps failing: the reconcile of {key} raised {count} times, and did not succeed afterwards"
             yield Finding("failing", summary, symptom="reconcile"), True
 
 
 def _failed_handlers(controller: Controller) -> Iterator[tuple[Finding, bool]]:
     """Find the failed handlers in kopf's log."""
-    streaks: dict[tuple[str, str], _Streak] = {}
+    streaks: dict[tuple[str, str], _FailureStreak] = {}
     working = set()
     for time_ns, line in controller.log:
         if found := _HANDLER.search(line):
@@ -103,7 +106,7 @@ def _failed_handlers(controller: Controller) -> Iterator[tuple[Finding, bool]]:
                 streaks.pop(key, None)
                 working.add(found["handler"])
             else:
-                streaks.setdefault(key, _Streak(time_ns)).add(time_ns, found["outcome"])
+                streaks.setdefault(key, _FailureStreak(time_ns)).add(time_ns, found["outcome"])
     for (handler, subject), streak in streaks.items():
         is_broken = handler not in working and "exception" in streak.message and not handler.startswith("Daemon")
         summary = f"{controller.name} keeps failing: {handler} of {subject} failed {streak.count} time(s); at last it {streak.message}"

@@ -1,4 +1,8 @@
-"""Name a finding as ``oracle/symptom/trigger``. The name has no number, time or generated name, so it survives edits of the scenario."""
+"""Gives each failure that ``explore`` finds a name of the form ``oracle/symptom/trigger``.
+
+The oracle is the check that failed, the symptom is what was wrong, and the trigger is the kind of fault. A name contains no number, time or
+generated object name, so it stays valid in ``accept`` when the scenario is edited.
+"""
 
 import re
 from collections.abc import Container, Sequence
@@ -24,9 +28,9 @@ def _trigger(fault: Injection) -> str:
 
 def symptom_of(differences: Sequence[Difference], own_kinds: Container[str]) -> str:
     """Name the primary difference. Missing or extra objects rank before fields, and the controller's own kinds before others."""
-    ranked = [(bool(each.fields), _kind(each) not in own_kinds, _symptom(each)) for each in differences]
-    first = min(ranked)[:2]
-    return ",".join(sorted({each[2] for each in ranked if each[:2] == first})[:SYMPTOMS_MAX])
+    ranked = [((bool(each.fields), _kind(each) not in own_kinds), _symptom(each)) for each in differences]
+    best_rank = min(rank for rank, _ in ranked)
+    return ",".join(sorted({symptom for rank, symptom in ranked if rank == best_rank})[:SYMPTOMS_MAX])
 
 
 def _kind(difference: Difference) -> str:

@@ -1,4 +1,9 @@
-"""Checks for bugs that comparing the end state with the fault-free one would miss."""
+"""Checks for bugs that ``explore`` would miss by only comparing end states: objects that are stuck terminating, leaked, recreated or
+surplus.
+
+``reference`` is always the run without faults. A step is one ``run_*`` call of the user's scenario, and ``birth`` is the write that created
+an object.
+"""
 
 import re
 from collections import Counter
@@ -8,7 +13,7 @@ from kubesim.cluster.cluster import USER
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.report import Finding
 from kubesim.testing.exploration.state import State
-from kubesim.testing.exploration.trace import Trace, Write, title
+from kubesim.testing.exploration.trace import Trace, Write, display_name
 from kubesim.types import Object
 
 CLAIMS = "persistentvolumeclaims"
@@ -19,7 +24,7 @@ def stuck(state: State) -> Finding | None:
     for obj in state.live.values():
         if meta.is_terminating(obj) and obj["metadata"].get("finalizers") and not state.ignore.covers(obj):
             finalizers = ", ".join(obj["metadata"]["finalizers"])
-            return Finding("terminating", f"{title(obj)} is stuck terminating on the finalizer {finalizers}", symptom=obj["kind"])
+            return Finding("terminating", f"{display_name(obj)} is stuck terminating on the finalizer {finalizers}", symptom=obj["kind"])
     return None
 
 
@@ -29,10 +34,10 @@ def leaked(state: State) -> Finding | None:
     The two are linked by the deleted object's name appearing in the other's name, labels or annotations.
     """
     trace = state.trace
-    subjects = {write.uid: write.obj for write in trace.actions}
+    subjects = {write.uid: write.obj for write in trace.scenario_writes}
     living = [meta.name_of(obj) for uid, obj in subjects.items() if uid in state.live]
-    deletions = [write for write in trace.actions if write.verb == "delete" and write.uid not in state.live]
-    for uid, last in {write.uid: write for write in trace.reactions}.items():
+    deletions = [write for write in trace.scenario_writes if write.verb == "delete" and write.uid not in state.live]
+    for uid, last in {write.uid: write for write in trace.controller_writes}.items():
         obj, birth = state.live.get(uid), trace.births.get(uid)
         if obj is None or birth is None or birth.user != last.user or meta.owner_references_of(last.obj) or state.ignore.covers(obj):
             continue
@@ -40,7 +45,7 @@ def leaked(state: State) -> Finding | None:
             name = meta.name_of(deletion.obj)
             if last.revision < deletion.revision and _mentions(obj, name) and not any(_mentions(obj, each) for each in living):
                 hint = f'if it is meant to stay, ignore "{obj["kind"]}/{meta.name_of(obj)}"'
-                summary = f"{title(obj)} is leaked: it has no owner, and {title(deletion.obj)} is gone ({hint})"
+                summary = f"{display_name(obj)} is leaked: it has no owner, and {display_name(deletion.obj)} is gone ({hint})"
                 return Finding("leak", summary, symptom=obj["kind"])
     return None
 
@@ -56,17 +61,19 @@ def lost(reference: State, state: State) -> Finding | None:
     Any such deletion of a PersistentVolumeClaim is data loss: a new claim looks the same, but its volume is empty.
     """
     trace, found = state.trace, []
-    added = Counter(each.place for each in trace.deletions.values()) - Counter(each.place for each in reference.trace.deletions.values())
+    added = Counter(each.object_key for each in trace.deletions.values()) - Counter(
+        each.object_key for each in reference.trace.deletions.values()
+    )
     for uid, deletion in trace.deletions.items():
         birth = trace.births.get(uid)
-        if birth is None or deletion.place not in added or deletion.user == USER or state.ignore.covers(deletion.obj):
+        if birth is None or deletion.object_key not in added or deletion.user == USER or state.ignore.covers(deletion.obj):
             continue
         if _is_kept(reference.trace, birth, deletion.step) and not _is_orphan_from_birth(trace, birth):
-            deed, kind = f"{deletion.user} deleted {title(deletion.obj)}", deletion.obj["kind"]
+            description, kind = f"{deletion.user} deleted {display_name(deletion.obj)}", deletion.obj["kind"]
             if deletion.resource == CLAIMS:
-                return Finding("data-loss", f"{deed}, which keeps its data in the run without faults", symptom=kind)
+                return Finding("data-loss", f"{description}, which keeps its data in the run without faults", symptom=kind)
             if _is_made_again(trace, birth, deletion):
-                found.append(Finding("recreated", f"{deed} and it was made again; the run without faults keeps it", symptom=kind))
+                found.append(Finding("recreated", f"{description} and it was made again; the run without faults keeps it", symptom=kind))
     return found[0] if found else None
 
 
@@ -78,14 +85,14 @@ def surplus(reference: Trace, trace: Trace, ignore: Ignore) -> list[Finding]:
 
 
 def _discarded(trace: Trace, ignore: Ignore) -> Counter[str]:
-    made = (each for each in trace.reactions if each.verb == "create" and "generateName" in each.obj["metadata"])
+    made = (each for each in trace.controller_writes if each.verb == "create" and "generateName" in each.obj["metadata"])
     gone = (each.obj for each in made if each.uid in trace.deletions and trace.deletions[each.uid].user == each.user)
     return Counter(obj["kind"] for obj in gone if not ignore.covers(obj))
 
 
 def _is_kept(reference: Trace, birth: Write, step: int) -> bool:
     """Whether the object that the run without faults made in the same step is still there after ``step``."""
-    same = (uid for uid, each in reference.births.items() if (each.place, each.step) == (birth.place, birth.step))
+    same = (uid for uid, each in reference.births.items() if (each.object_key, each.step) == (birth.object_key, birth.step))
     return any(uid not in reference.deletions or reference.deletions[uid].step > step for uid in same)
 
 
@@ -101,5 +108,5 @@ def _is_made_again(trace: Trace, birth: Write, deletion: Write) -> bool:
     Objects of built-in controllers, objects with ``generateName``, and creates that are undone at once do not count.
     """
     is_own = any(each is birth for each in trace.writes) and "generateName" not in birth.obj["metadata"]
-    has_successor = any(each.place == birth.place and each.revision > birth.revision for each in trace.births.values())
+    has_successor = any(each.object_key == birth.object_key and each.revision > birth.revision for each in trace.births.values())
     return is_own and has_successor and deletion.time_ns > birth.time_ns

@@ -1,4 +1,6 @@
-"""The faults of one run, and their form as a replay string."""
+"""A plan lists the faults that ``explore`` injects into one run. A replay string encodes a plan and a seed, so that a user can repeat the
+run.
+"""
 
 import re
 from typing import NamedTuple

@@ -1,4 +1,7 @@
-"""Helpers for exploring an external program: its ports, and warnings about what could not be checked."""
+"""The parts of ``explore`` that apply only to a program, which is a controller under test that runs as an external process.
+
+A program can hold ports, and its requests can differ between runs. Its timers may also outlast the scenario, which gives a warning.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -10,13 +13,13 @@ from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import HOUR, MINUTE, format_duration
 from kubesim.testing.exploration.run import Run, Setup
-from kubesim.testing.exploration.trace import Trace, Write, title
+from kubesim.testing.exploration.trace import Trace, Write, display_name
 
 PROBE_NS = 25 * HOUR  # more than a daily timer
 
 
 def caveats(run: Run) -> dict[str, str]:
-    """What could not be checked in a run, by name."""
+    """Return a warning for each thing that could not be checked in a run, keyed by the warning's name."""
     found = {name: text for program in run.programs for name, text in program.caveats().items()}
     for warning in run.cluster.warnings if run.programs else ():
         if "another date" in str(warning):
@@ -32,7 +35,7 @@ def ports(run: Run) -> set[int]:
 
 
 def has_virtual_clock(controllers: Iterable[Controller]) -> bool:
-    """Whether there are programs, and all follow the cluster's clock."""
+    """Return whether there is at least one program, and all programs use the cluster's virtual clock."""
     clocks = [each.wall_clock_ns for each in controllers if isinstance(each, ExternalProgram)]
     return bool(clocks) and not any(clocks)
 
@@ -42,20 +45,21 @@ def is_misplaced(run: Run, reference: Trace) -> bool:
     fault = run.plan[0] if run.plan else None
     if fault is None or not fault.verb:
         return False
-    place = fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource, fault.after
-    meant = next((each for each in reference.points if (each.attempt.user, *each.attempt[:2], each.after) == place), None)
-    if meant is None or run.trace.first_hit is None:
-        return meant is not None
+    target = fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource, fault.after
+    planned = next((each for each in reference.points if (each.attempt.user, *each.attempt[:2], each.after) == target), None)
+    if planned is None or run.trace.first_hit is None:
+        return planned is not None
     step, time_ns = run.trace.first_hit
-    return step != meant.step or abs(time_ns - meant.time_ns) > MINUTE + meant.time_ns // 100
+    return step != planned.step or abs(time_ns - planned.time_ns) > MINUTE + planned.time_ns // 100
 
 
 def late_timers(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
-    """A warning if a program on the virtual clock acts on a timer that the scenario does not wait for.
+    """Yield a warning if a program on the virtual clock acts on a timer that the scenario does not wait for.
 
-    After each step that the scenario's next write follows, and after the last, a run without faults goes on for a day.
+    A step is one ``run_*`` call of the scenario. The scenario is cut off before each of its later writes and at its end, and each such run
+    continues for a day without faults.
     """
-    steps = sorted({action.step for action in trace.actions} - {0} | {trace.step})
+    steps = sorted({action.step for action in trace.scenario_writes} - {0} | {trace.step})
     for count in steps:
         run = Run(replace(setup, steps=count))
         with run.cluster:
@@ -64,15 +68,15 @@ def late_timers(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
         if found is not None:
             write, delay_ns = found
             delay = format_duration(round(delay_ns / MINUTE) * MINUTE)
-            deed = f"{write.user} would {write.verb} {title(write.obj)} about {delay} after step {count}"
-            yield "late-timer", f"{deed}, but the scenario does not wait so long, and no fault is tried there; add a step that waits"
+            description = f"{write.user} would {write.verb} {display_name(write.obj)} about {delay} after step {count}"
+            yield "late-timer", f"{description}, but the scenario does not wait so long, and no fault is tried there; add a step that waits"
             return
 
 
 def _late_write(run: Run) -> tuple[Write, int] | None:
     """Find the first write triggered by a timer that is longer than the scenario's wait after its own last write."""
     cluster, trace = run.cluster, run.trace
-    waited_ns = cluster.kernel.now_ns - max((action.time_ns for action in trace.actions), default=cluster.start_ns)
+    waited_ns = cluster.kernel.now_ns - max((action.time_ns for action in trace.scenario_writes), default=cluster.start_ns)
     change_ns, count = cluster.supervisor.progress.time_ns, len(trace.writes)
     with suppress(NotConverged):
         Cluster.run_until(cluster, lambda _: len(trace.writes) > count, Nanoseconds(PROBE_NS))

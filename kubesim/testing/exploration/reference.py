@@ -1,4 +1,8 @@
-"""The fault-free reference run, and comparisons with it. Additional reference runs are made lazily, when a run first differs."""
+"""Compares the end state of a run with faults against that of the reference, which is the run without faults.
+
+A difference counts only if no run without faults shows it too. Such runs, with other seeds, other orders of reconciliation or an extra
+hour, are made when they are first needed. A step is one ``run_*`` call of the user's scenario.
+"""
 
 from dataclasses import replace
 from functools import cached_property
@@ -7,7 +11,7 @@ from kubesim.api import meta
 from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.testing.exploration.difference import Difference
-from kubesim.testing.exploration.generated import Generated
+from kubesim.testing.exploration.generated import GeneratedValues
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace
@@ -31,47 +35,47 @@ class Reference:
         For an external program it makes the additional reference runs now, so that two copies of the program never run at once.
         """
         if any(isinstance(each, ExternalProgram) for each in self.controllers.values()):
-            self._generated  # noqa: B018
+            self._generated_values  # noqa: B018
 
     def is_comparable(self, run: Run) -> bool:
         """False if the scenario made different writes because it ran ahead of a controller that was still recovering."""
-        ours, theirs = ([(each.verb, each.resource) for each in trace.actions] for trace in (self.state.trace, run.trace))
-        return not run.is_overtaken or ours == theirs
+        ours, theirs = ([(each.verb, each.resource) for each in trace.scenario_writes] for trace in (self.state.trace, run.trace))
+        return not run.scenario_ran_ahead or ours == theirs
 
     def resembles(self, state: State) -> bool:
-        """Whether a state equals this one but for generated values."""
-        return not self.state.differences(state) or not self._generated.differences(self.state, state)
+        """Return whether ``state`` equals the reference's state, apart from generated names and values."""
+        return not self.state.differences(state) or not self._generated_values.differences(self.state, state)
 
     def differences(self, run: Run) -> list[Difference]:
         """Return the differences that no fault-free run shows too, and that remain after another hour."""
         state = run.state()
         if not self.state.differences(state) or not self._unexplained(run, self.state, state):
             return []
-        if any(not self._unexplained(run, other, state) for other in self._other_orders):
+        if any(not self._unexplained(run, other, state) for other in self._reordered_states):
             return []
         run.linger()
         state = run.state()
         for program in run.programs:  # only one copy at a time
             program.kill()
-        return self._unexplained(run, self.state, state) and self._unexplained(run, self._later, state)
+        return self._unexplained(run, self.state, state) and self._unexplained(run, self._state_an_hour_later, state)
 
     def _unexplained(self, run: Run, reference: State, state: State) -> list[Difference]:
-        differences = self._generated.differences(reference, state)
-        return [each for each in differences if not (run.is_overtaken and _was_never_due(run, reference, each))]
+        differences = self._generated_values.differences(reference, state)
+        return [each for each in differences if not (run.scenario_ran_ahead and _was_never_due(run, reference, each))]
 
     @cached_property
-    def _generated(self) -> Generated:
+    def _generated_values(self) -> GeneratedValues:
         numbers = range(1, 1 + (VARIATIONS if self.is_deterministic else 1))
-        return Generated(self.state, [*filter(None, (end_state(replace(self.setup, variation=number)) for number in numbers))])
+        return GeneratedValues(self.state, [*filter(None, (end_state(replace(self.setup, variation=number)) for number in numbers))])
 
     @cached_property
-    def _other_orders(self) -> list[State]:
+    def _reordered_states(self) -> list[State]:
         """The end states when objects that are queued together are reconciled in other orders."""
         numbers = range(ORDERS if any(isinstance(each, Reconciler) and each.had_choice for each in self.controllers.values()) else 0)
         return [*filter(None, (end_state(replace(self.setup, variation=number, shuffles_work=True)) for number in numbers))]
 
     @cached_property
-    def _later(self) -> State:
+    def _state_an_hour_later(self) -> State:
         return end_state(self.setup, lingers=True) or self.state
 
 
@@ -86,21 +90,27 @@ def end_state(setup: Setup, lingers: bool = False) -> State | None:
 
 
 def _was_never_due(run: Run, reference: State, difference: Difference) -> bool:
-    """Whether objects are missing only because the scenario moved on before any controller could have created them."""
+    """Return whether objects are missing only because the scenario moved on before any controller could have created them."""
     missing = len(difference.expected) - len(difference.found)
     births = filter(None, (reference.trace.births.get(meta.uid_of(obj)) for obj in difference.expected))
-    actions = zip(reference.trace.actions, run.trace.actions)
-    unfinalized = [ours.step for ours, theirs in actions if meta.is_terminating(ours.obj) and not meta.is_terminating(theirs.obj)]
-    unseen = [step for step in run.unseen_steps if not _is_set_up(reference.trace, step, run.unseen_steps.stop, difference)]
-    return 0 < missing <= sum(birth.step in unseen or birth.step <= max(unfinalized, default=-1) for birth in births)
+    actions = zip(reference.trace.scenario_writes, run.trace.scenario_writes)
+    steps_without_finalizer = [
+        reference_write.step
+        for reference_write, run_write in actions
+        if meta.is_terminating(reference_write.obj) and not meta.is_terminating(run_write.obj)
+    ]
+    missed = [
+        step for step in run.missed_steps if not _is_created_once_per_parent(reference.trace, step, run.missed_steps.stop, difference)
+    ]
+    return 0 < missing <= sum(birth.step in missed or birth.step <= max(steps_without_finalizer, default=-1) for birth in births)
 
 
-def _is_set_up(trace: Trace, step: int, following: int, difference: Difference) -> bool:
+def _is_created_once_per_parent(trace: Trace, step: int, following: int, difference: Difference) -> bool:
     """Whether the objects are created once per parent, rather than once per version of it.
 
     The parent is an object that the scenario creates in ``step`` and only edits in ``following``.
     """
-    created = {each.uid for each in trace.actions if (each.step, each.verb) == (step, "create")}
-    is_edited = any(each.uid in created and each.step == following and each.verb != "delete" for each in trace.actions)
+    created = {each.uid for each in trace.scenario_writes if (each.step, each.verb) == (step, "create")}
+    is_edited = any(each.uid in created and each.step == following and each.verb != "delete" for each in trace.scenario_writes)
     kinds = {each.obj["kind"] for each in trace.births.values() if each.step == following}
     return is_edited and not any(obj["kind"] in kinds for obj in difference.expected)

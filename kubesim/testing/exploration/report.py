@@ -1,4 +1,6 @@
-"""The results of an exploration."""
+"""The results of ``explore``: ``Coverage`` if all runs pass, and ``Violation`` if one fails. An oracle is one of the checks that are
+applied to a run.
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -15,7 +17,14 @@ from kubesim.types import Object
 
 DIFFERENCES_SHOWN_MAX = 8
 WIDTH = 100
-SLOWNESS = ("end-state", "terminating", "leak", "scenario", "convergence", "idle")  # oracles that a merely slow program can fail
+TIMING_SENSITIVE_ORACLES = (
+    "end-state",
+    "terminating",
+    "leak",
+    "scenario",
+    "convergence",
+    "idle",
+)  # oracles that a merely slow program can fail
 
 
 class Finding(NamedTuple):
@@ -34,8 +43,8 @@ class Evidence(NamedTuple):
     timeline: list[str]
     last_error: str
     logs: Mapping[str, list[str]]  # by operator
-    patience: float  # of a program on the real clock; otherwise 0
-    framework_fault: str
+    patience: float  # how many real seconds kubesim waits for an external program after each change; 0 on the virtual clock
+    framework_fault: str  # the name of a known failure of kopf that the run has triggered, or ""
 
 
 class Violation(PicklableError, AssertionError):
@@ -79,7 +88,7 @@ class Violation(PicklableError, AssertionError):
         if not self.log and self.last_error not in self.summary:
             lines.append(self.last_error)
         is_surplus = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
-        if evidence.patience and self.oracle in SLOWNESS and not is_surplus:
+        if evidence.patience and self.oracle in TIMING_SENSITIVE_ORACLES and not is_surplus:
             lines.append(f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s.")
         return "\n".join([*lines, f"name: {self.name}", f"replay: {self.replay}"])
 
@@ -90,7 +99,7 @@ class Violation(PicklableError, AssertionError):
 
     @staticmethod
     def of_all(findings: list["Violation"], coverage: "Coverage") -> "Violation":
-        """The first of the findings, with a message that reports them all."""
+        """Return a copy of the first violation, with a message that reports all of them."""
         whole = copy(findings[0])
         whole._findings, whole.coverage, whole.__cause__ = findings, coverage, findings[0].__cause__
         reports = (f"finding {number} of {len(findings)}: {each}" for number, each in enumerate(findings, 1))

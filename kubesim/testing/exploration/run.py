@@ -30,7 +30,7 @@ from kubesim.testing.exploration.plan import Injection, Plan
 from kubesim.testing.exploration.report import Evidence, Finding, Violation
 from kubesim.testing.exploration.selection import Selection
 from kubesim.testing.exploration.state import State
-from kubesim.testing.exploration.trace import Trace, title
+from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.types import Object
 
 Scenario = Callable[[Cluster], object]
@@ -47,12 +47,12 @@ class Setup:
     invariants: Sequence[Invariant]
     config: ClusterConfig
     ignore: Ignore
-    max_writes: int
+    max_writes: int  # this many controller writes without a pause count as a hot loop
     selection: Selection = field(default_factory=Selection)
     steps: int = 0  # if not 0, the scenario ends after this many steps
     variation: int = 0  # if not 0, varies the seed and shifts times and revisions
-    shuffles_work: bool = False
-    is_patient: bool = False  # if True, each step also waits until the cluster has converged
+    shuffles_work: bool = False  # if True, objects that are queued together are reconciled in random order
+    converges_after_each_step: bool = False  # if True, each step also waits until the cluster has converged
     wall_clock_ns: Callable[[], int] | None = None  # if set, each cluster starts at the time that this returns
 
 
@@ -70,7 +70,7 @@ class _Stop(BaseException):
 class ExploredCluster(Cluster):
     """The cluster that is passed to a scenario. It reports the start and end of each step to its ``Run``."""
 
-    _explored: "Run"
+    _exploration_run: "Run"
 
     def add_operator(self, *arguments: Any, **options: Any) -> Controller:
         """See ``Cluster.add_operator``."""
@@ -84,27 +84,27 @@ class ExploredCluster(Cluster):
 
     def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_for``."""
-        with self._explored.step():
+        with self._exploration_run.step():
             return super().run_for(duration, progress)
 
     def run_until(self, condition: Any, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_until``."""
-        with self._explored.step():
-            return super().run_until(condition, self._extended(timeout), progress)
+        with self._exploration_run.step():
+            return super().run_until(condition, self._with_recovery_time(timeout), progress)
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_until_converged``."""
-        run = self._explored
+        run = self._exploration_run
         with run.step():
             if any(each.verb == "watch" and each.through > run.trace.step for each in run.plan):
                 with suppress(NotConverged):
-                    super().run_until(lambda _: run.is_held or self.converged, timeout)
-                if run.is_held:
+                    super().run_until(lambda _: run.is_watch_stalled or self.converged, timeout)
+                if run.is_watch_stalled:
                     return super().run_for("1s")  # the cluster cannot converge while a fault stalls the watch
-            return super().run_until_converged(self._extended(timeout), progress)
+            return super().run_until_converged(self._with_recovery_time(timeout), progress)
 
-    def _extended(self, timeout: Duration) -> int:
-        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._explored.plan else 0))
+    def _with_recovery_time(self, timeout: Duration) -> int:
+        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._exploration_run.plan else 0))
 
 
 class Run:
@@ -113,7 +113,7 @@ class Run:
     Attributes:
         finding: The first failure, or None.
         is_overtaken: Whether the scenario went on while the controller was still recovering from a fault.
-        is_interrupted: Whether the scenario raised after ``is_overtaken`` was set. This does not count as a failure of the controller.
+        is_interrupted: Whether the scenario raised after ``scenario_ran_ahead`` was set. The controller is not blamed for this.
         is_held: Whether a fault has stalled one of the controller's watches until a later step.
         unseen_steps: The steps during which the controller was crashed or paused.
         step_states: The state at the end of each step; in a run with faults, from the first fault on.
@@ -123,17 +123,17 @@ class Run:
         self.setup = setup
         self.plan = plan
         self.finding: Finding | None = None
-        self.is_overtaken = self.is_interrupted = self.is_held = False
-        self.unseen_steps = range(0)
+        self.scenario_ran_ahead = self.is_interrupted = self.is_watch_stalled = False
+        self.missed_steps = range(0)
         self.step_states: dict[int, State] = {}
         self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # invariants that only ever raised 404
         cluster = self.cluster = ExploredCluster(config=_config_of(setup))
-        cluster._explored = self
+        cluster._exploration_run = self
         self._supervisor = cluster.supervisor
         self._supervisor.shuffles_work = setup.shuffles_work
         self._supervisor.restarts_functions = True
         self._supervisor.progress.relevant = setup.ignore.fields
-        self._return: End | None = None
+        self._end_suspension: End | None = None
         self._prepare()
         self.trace = Trace(cluster, {each.kind for each in plan})
         cluster.apiserver.audit.append(self._on_write)
@@ -164,16 +164,16 @@ class Run:
 
     def play(self) -> None:
         """Run the scenario, and then until the cluster has converged."""
-        with self._judged():
+        with self._recording_failure():
             self.setup.scenario(self.cluster)
         if self.finding is None:
-            self._come_back()
-            with self._judged(), self.step():
+            self._resume_controller()
+            with self._recording_failure(), self.step():
                 self._settle()
 
     def linger(self) -> None:
-        """Run for another virtual hour, so that controllers that rely on a periodic resync can repair the state."""
-        with self._judged():
+        """Run for an extra virtual hour, so that controllers that rely on a periodic resync can repair the state."""
+        with self._recording_failure():
             for controller in self._supervisor.controllers.values():
                 controller.linger()
             Cluster.run_for(self.cluster, "1h")
@@ -201,11 +201,11 @@ class Run:
         try:
             Cluster.run_until_converged(self.cluster)
         except NotConverged as error:
-            if _is_hot(error) or not any(self.cluster.objects("cronjobs.batch")):  # a cluster with a CronJob is never idle
+            if _is_hot_loop(error) or not any(self.cluster.objects("cronjobs.batch")):  # a cluster with a CronJob is never idle
                 raise
 
     @contextmanager
-    def _judged(self) -> Iterator[None]:
+    def _recording_failure(self) -> Iterator[None]:
         """Catch the failures of the enclosed code and record them in ``finding`` or ``is_interrupted``."""
         try:
             yield
@@ -221,13 +221,13 @@ class Run:
             self._on_error(error)
 
     def _on_error(self, error: BaseException) -> None:
-        if isinstance(error, NotConverged) and self._return is None:
-            self.finding = self.finding or Finding("hot-loop" if _is_hot(error) else "convergence", str(error))
-        elif self.is_overtaken and not self.setup.is_patient:
+        if isinstance(error, NotConverged) and self._end_suspension is None:
+            self.finding = self.finding or Finding("hot-loop" if _is_hot_loop(error) else "convergence", str(error))
+        elif self.scenario_ran_ahead and not self.setup.converges_after_each_step:
             self.is_interrupted = True
         else:
-            summary = f"the scenario raised {_described(error)}"
-            self.finding = self.finding or Finding("scenario", summary, cause=error, symptom=_origin(error))
+            summary = f"the scenario raised {_describe_error(error)}"
+            self.finding = self.finding or Finding("scenario", summary, cause=error, symptom=_error_symptom(error))
 
     @contextmanager
     def step(self) -> Iterator[None]:
@@ -237,24 +237,24 @@ class Run:
             return
         trace, controllers = self.trace, self._supervisor.controllers
         trace.first_steps = dict.fromkeys(controllers, trace.step) | trace.first_steps
-        own = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
+        step_faults = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
         if 0 < self.setup.steps <= trace.step:
-            own = []
+            step_faults = []
         self._reseed_uids(self.cluster.config.seed, f"during/{trace.step}")
-        if trace.step == self.unseen_steps.stop:
-            self._come_back()
-        for each in own:
+        if trace.step == self.missed_steps.stop:
+            self._resume_controller()
+        for each in step_faults:
             if not each.lag:
                 self._inject(each)
         try:
             yield
-            for each in own:
+            for each in step_faults:
                 if each.lag:
                     self._inject(each)
-            if self.setup.is_patient and (trace.hit_count or not self.plan):
+            if self.setup.converges_after_each_step and (trace.hit_count or not self.plan):
                 self._settle()
         finally:
-            self.is_overtaken |= bool(trace.hit_count) and not self.cluster.converged
+            self.scenario_ran_ahead |= bool(trace.hit_count) and not self.cluster.converged
             self._reseed_uids(self.setup.config.seed, f"after/{trace.step}")
             if trace.hit_count or not self.plan:
                 self.step_states[trace.step] = self.state()
@@ -265,7 +265,7 @@ class Run:
     def _inject(self, fault: Injection) -> None:
         self.trace.on_fault(f"{fault.kind} of {fault.user}")
         if fault.through:
-            self._stay_away(fault)
+            self._suspend_controller(fault)
         elif fault.lag:
             was_converged = self.cluster.converged
             self.cluster.inject(fault.kind, component=fault.user, lag=self._lag_of(fault))
@@ -286,22 +286,22 @@ class Run:
         for each in self.plan:
             if each.through and each.kind == kind:
                 if each.verb == "watch":
-                    self.is_held = True
+                    self.is_watch_stalled = True
                 else:
-                    self._stay_away(each)
+                    self._suspend_controller(each)
 
-    def _stay_away(self, fault: Injection) -> None:
+    def _suspend_controller(self, fault: Injection) -> None:
         """Crash or pause the controller until ``fault.through`` steps have finished."""
         [number] = self.cluster.faults.start({"fault": "pause" if fault.kind == "pause" else "crash", "component": fault.user})
-        self._return = lambda: self.cluster.faults.end(number)
-        self.unseen_steps = range(self.trace.step, fault.through)
-        self.is_overtaken = True
+        self._end_suspension = lambda: self.cluster.faults.end(number)
+        self.missed_steps = range(self.trace.step, fault.through)
+        self.scenario_ran_ahead = True
 
-    def _come_back(self) -> None:
-        """End the fault that ``_stay_away`` started, if any, one second from now."""
-        if self._return is not None:
-            self.cluster.kernel.after(SECOND, self._return)
-            self._return = None
+    def _resume_controller(self) -> None:
+        """End the fault that ``_suspend_controller`` started, if any, one second from now."""
+        if self._end_suspension is not None:
+            self.cluster.kernel.after(SECOND, self._end_suspension)
+            self._end_suspension = None
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         if request.resource in NOISE or self.finding is not None:
@@ -309,10 +309,10 @@ class Run:
         self.trace.on_write(request, obj, revision)
         if self.trace.burst_count > self.setup.max_writes:
             summary = f"{request.user} does not converge: {self.setup.max_writes} writes (max_writes) without a pause"
-            self._fail(Finding("hot-loop", f"hot loop: {summary}, the last to {title(obj)}"))
+            self._fail(Finding("hot-loop", f"hot loop: {summary}, the last to {display_name(obj)}"))
         if self._supervisor.controllers:
             for index, invariant in enumerate(self.setup.invariants):
-                self._check(index, invariant, f"{request.verb} {title(obj)} by {request.user}")
+                self._check(index, invariant, f"{request.verb} {display_name(obj)} by {request.user}")
 
     def _check(self, index: int, invariant: Invariant, write: str) -> None:
         name = getattr(invariant, "__name__", type(invariant).__name__)
@@ -326,7 +326,7 @@ class Run:
             if not _is_failure(error):
                 raise
             if not (isinstance(error, ApiError) and error.code == 404):
-                self._fail(Finding("invariant", f"{summary}: {_described(error)}", cause=error, symptom=name))
+                self._fail(Finding("invariant", f"{summary}: {_describe_error(error)}", cause=error, symptom=name))
             elif index in self.unchecked:
                 self.unchecked[index] = error
 
@@ -348,7 +348,7 @@ def _stop() -> None:
     raise _Stop
 
 
-def _is_hot(error: NotConverged) -> bool:
+def _is_hot_loop(error: NotConverged) -> bool:
     return str(error).startswith("hot loop")
 
 
@@ -357,13 +357,13 @@ def _is_failure(error: BaseException) -> bool:
     return type(error).__name__ == "Failed" or (isinstance(error, Exception) and not type(error).__module__.startswith("hypothesis."))
 
 
-def _origin(error: BaseException) -> str:
+def _error_symptom(error: BaseException) -> str:
     """The type of an error, and the innermost function outside kubesim that it passed through."""
     frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
     functions = [each.f_code.co_name for each in frames if not each.f_globals.get("__name__", "").startswith("kubesim.")]
     return "-in-".join([type(error).__name__, *functions[-1:]])
 
 
-def _described(error: BaseException) -> str:
+def _describe_error(error: BaseException) -> str:
     text = str(error) or traceback.extract_tb(error.__traceback__)[-1].line
     return f"{type(error).__name__}: {text}"

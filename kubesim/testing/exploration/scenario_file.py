@@ -1,4 +1,4 @@
-"""Scenarios as YAML: an ``Exploration`` with steps, or plain manifests."""
+"""Reads the scenario file of ``kubesim explore``, which is either an ``Exploration`` with steps or a list of ordinary manifests."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -86,8 +86,10 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
     scenario = ScenarioFile(nodes=value.get("nodes", ScenarioFile.nodes), **{name: value.get(key, []) for key, name in LISTS.items()})
     scenario.setup = [_action("apply", value["setup"])] if value.get("setup") else []
     for index, each in enumerate(steps):
-        is_timed = any(wait in other for wait in WAITS for other in (steps[index - 1], each)) if index else True
-        scenario.steps += [*([] if is_timed else [CONVERGE]), _action(*each.copy().popitem())]
+        if index and not any(wait in each or wait in steps[index - 1] for wait in WAITS):
+            scenario.steps.append(CONVERGE)  # between two changes that have no explicit wait between them
+        [(verb, argument)] = each.items()
+        scenario.steps.append(_action(verb, argument))
     return scenario
 
 

@@ -1,4 +1,8 @@
-"""Schedule the runs of an exploration and collect their violations: each single fault first, then seeded combinations."""
+"""Chooses which runs ``explore`` makes, and collects their violations.
+
+A plan is the tuple of faults for one run. The systematic plans, which ``candidates.py`` derives from the run without faults, come first.
+Then seeded combinations follow, each of which adds one more fault to a plan that has passed.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -9,9 +13,9 @@ from kubesim.faults.api import READS, WRITES
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import frameworks, programs
 from kubesim.testing.exploration.candidates import candidates
-from kubesim.testing.exploration.judge import Judge
 from kubesim.testing.exploration.plan import Plan, encode
 from kubesim.testing.exploration.report import Coverage, Violation
+from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.selection import accepts
 from kubesim.testing.exploration.trial import Outcome
 from kubesim.testing.exploration.workers import Runner
@@ -19,38 +23,40 @@ from kubesim.testing.exploration.workers import Runner
 if TYPE_CHECKING:
     from kubesim.studies.sweep.executors import ExecutorSpec
 
-POOL_MAX = 2_000
-GENERATION = 25  # combinations that are drawn together, so that workers can try them at once
+EXTENSIONS_MAX = 2_000
+BATCH_SIZE = 25  # combinations that are drawn together, so that workers can try them at once
 REPEATS = 3  # of the fault-free run, before a violation is blamed on its faults
 
 
 class Search:
     """One exploration. Raises Violation at the first finding, or with ``keep_going`` from ``result``."""
 
-    def __init__(self, judge: Judge, accepted: Sequence[str], keep_going: bool, progress: Callable[[int, int], object] | None) -> None:
-        self._judge = judge
+    def __init__(
+        self, checker: RunChecker, accepted: Sequence[str], keep_going: bool, progress: Callable[[int, int], object] | None
+    ) -> None:
+        self._checker = checker
         self._accepted = accepted
         self._keep_going = keep_going
         self._progress = progress
-        self._random = Stream(judge.setup.config.seed, "explore")
-        self._pool: list[Plan] = []
-        self._repeats: list[Plan] = []
+        self._random = Stream(checker.setup.config.seed, "explore")
+        self._extensions: list[Plan] = []  # untried combinations: a plan that has passed, with one more fault
+        self._repeats: list[Plan] = []  # like ``_extensions``, but the added fault hits the retry of a failed request
         self._findings: dict[str, Violation] = {}
         self._total = 1
         self._confirm_determinism = cache(self._repeat_fault_free)
-        verbs = Counter(point.attempt.verb for point in judge.trace.points)
+        verbs = Counter(point.attempt.verb for point in checker.trace.points)
         writes, reads = (sum(verbs[verb] for verb in group) for group in (WRITES, READS))
-        self._coverage = Coverage(writes, verbs["event"], reads=reads, warnings=dict(judge.warnings))
-        for violation in judge.violations:
+        self._coverage = Coverage(writes, verbs["event"], reads=reads, warnings=dict(checker.warnings))
+        for violation in checker.violations:
             self._report(violation)
-        judge.check_determinism()
-        if not judge.reference.controllers:
+        checker.check_determinism()
+        if not checker.reference.controllers:
             raise ValueError("the scenario has no controller to test; expected a call of cluster.add_controller or cluster.add_operator")
 
     def usable(self, workers: "ExecutorSpec") -> "ExecutorSpec":
-        """The workers to use: only this process, if two copies of a program would want the same port."""
-        if self._judge.fixed_ports and workers not in (1, "serial"):
-            ports = ", ".join(map(str, sorted(self._judge.fixed_ports)))
+        """Return ``workers``, or 1 if the controller is an external program and two copies of it would listen on the same port."""
+        if self._checker.fixed_ports and workers not in (1, "serial"):
+            ports = ", ".join(map(str, sorted(self._checker.fixed_ports)))
             self._coverage.warnings["one-worker"] = f"the runs were made one at a time, because the program has fixed ports: {ports}"
             return 1
         return workers
@@ -63,29 +69,29 @@ class Search:
         """Try the systematic plans, then ``budget`` combinations."""
         plans, coverage = self._systematic(max_runs), self._coverage
         if budget is None:
-            budget = min(each.combinations for each in self._judge.reference.controllers.values())
+            budget = min(each.combinations for each in self._checker.reference.controllers.values())
         self._total = len(plans) + budget
         self._try(runner, plans)
-        while plans := self._combinations(min(budget - coverage.combinations, GENERATION)):
+        while plans := self._combinations(min(budget - coverage.combinations, BATCH_SIZE)):
             coverage.combinations += len(plans)
             self._try(runner, plans)
-        if programs.has_virtual_clock(self._judge.reference.controllers.values()):
-            coverage.warnings.update(programs.late_timers(self._judge.setup, self._judge.trace))
-        if self._judge.trace.split_patches.spans:
+        if programs.has_virtual_clock(self._checker.reference.controllers.values()):
+            coverage.warnings.update(programs.late_timers(self._checker.setup, self._checker.trace))
+        if self._checker.trace.split_patches.spans:
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
         for pattern in self._accepted if not coverage.skipped and not coverage.excluded else ():
             if not any(accepts(pattern, name) for name in coverage.accepted):
                 coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"
 
     def result(self) -> Coverage:
-        """What was covered. Raises Violation if there are findings."""
+        """Return the coverage. Raises Violation if there are findings."""
         if self._findings:
             raise Violation.of_all(list(self._findings.values()), self._coverage)
         return self._coverage
 
     def _systematic(self, max_runs: int) -> list[Plan]:
-        possible = candidates(self._judge.trace, self._judge.reference.controllers)
-        plans = [*filter(self._judge.setup.selection.allows, possible)]
+        possible = candidates(self._checker.trace, self._checker.reference.controllers)
+        plans = [*filter(self._checker.setup.selection.allows, possible)]
         if possible and not plans:
             places = sorted({":".join(filter(None, (each.kind, each.verb, each.resource))) for plan in possible for each in plan})
             raise ValueError(f"faults and skip_faults leave nothing to try; this scenario has {', '.join(places)}")
@@ -98,7 +104,7 @@ class Search:
     def _combinations(self, count: int) -> list[Plan]:
         """Draw combinations. Up to a third also fail the retry of a failed request, since retry code is rarely tested."""
         plans = [self._draw(self._repeats) for _ in range(min(count // 3, len(self._repeats)))]
-        return plans + [self._draw(self._pool) for _ in range(min(count - len(plans), len(self._pool)))]
+        return plans + [self._draw(self._extensions) for _ in range(min(count - len(plans), len(self._extensions)))]
 
     def _draw(self, plans: list[Plan]) -> Plan:
         return plans.pop(self._random.below(len(plans)))
@@ -110,10 +116,10 @@ class Search:
                 self._confirm_determinism()
             if outcome.violation is not None:
                 self._report(outcome.violation)
-            self._pool += outcome.extensions
+            self._extensions += outcome.extensions
             self._repeats += outcome.repeats
-            while len(self._pool) > POOL_MAX:
-                self._draw(self._pool)
+            while len(self._extensions) > EXTENSIONS_MAX:
+                self._draw(self._extensions)
             if self._progress is not None:
                 self._progress(self._coverage.runs, self._total)
 
@@ -123,13 +129,13 @@ class Search:
         coverage.faults.update(each.kind for each in outcome.plan)
         coverage.unreached += outcome.gap == "unreached"
         coverage.inconclusive += outcome.gap in ("inconclusive", "unrepeated")
-        for doubt in outcome.doubts:
-            replay = encode(self._judge.setup.config.seed, outcome.plan)
-            coverage.warnings.setdefault(f"{doubt.oracle}/{doubt.symptom}", f"{doubt.summary} (replay: {replay})")
+        for warning in outcome.warning_findings:
+            replay = encode(self._checker.setup.config.seed, outcome.plan)
+            coverage.warnings.setdefault(f"{warning.oracle}/{warning.symptom}", f"{warning.summary} (replay: {replay})")
 
     def _repeat_fault_free(self) -> None:
         for _ in range(REPEATS):
-            self._judge.check_determinism()
+            self._checker.check_determinism()
 
     def _report(self, violation: Violation) -> None:
         name = violation.name

@@ -1,4 +1,6 @@
-"""The patterns that select and skip faults, and those that accept known findings."""
+"""Matches the patterns of three arguments of ``explore``: ``faults`` and ``skip_faults`` choose the faults to try, and ``accept`` names
+known findings.
+"""
 
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
@@ -22,15 +24,15 @@ class Selection:
     """The faults to try, by patterns of the form ``kind``, ``kind:verb`` or ``kind:verb:resource``, with ``*`` as a wildcard."""
 
     def __init__(self, wanted: Iterable[str] = (), skipped: Iterable[str] = ()) -> None:
-        self._wanted = [_parts("faults", each) for each in strings("faults", wanted)]
-        self._skipped = [_parts("skip_faults", each) for each in strings("skip_faults", skipped)]
+        self._wanted = [_parse_pattern("faults", each) for each in strings("faults", wanted)]
+        self._skipped = [_parse_pattern("skip_faults", each) for each in strings("skip_faults", skipped)]
 
     def allows(self, plan: Plan) -> bool:
         """Whether every fault of a plan is wanted, and none is skipped."""
         return all((not self._wanted or _matches(self._wanted, each)) and not _matches(self._skipped, each) for each in plan)
 
 
-def _parts(argument: str, pattern: str) -> list[str]:
+def _parse_pattern(argument: str, pattern: str) -> list[str]:
     parts = [each or "*" for each in pattern.split(":")]
     if len(parts) > 3:
         raise ValueError(f'{argument} has {pattern!r}; expected kind, kind:verb or kind:verb:resource, such as "lost-answer:create:jobs"')
@@ -49,5 +51,5 @@ def _matches(patterns: list[list[str]], fault: Injection) -> bool:
 
 
 def accepts(pattern: str, name: str) -> bool:
-    """Whether a pattern covers the name of a finding. A pattern also covers the names below it."""
+    """Return whether a pattern matches the name of a finding, or its leading parts: ``leak`` matches ``leak/Secret``."""
     return fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}/*")

@@ -1,4 +1,8 @@
-"""Compare end states, ignoring what a cluster generates: names, uids, times, addresses and placement."""
+"""A snapshot of a cluster's objects that ``explore`` can compare with the snapshot of another run.
+
+Values that a cluster generates differ between correct runs: random names, uids, times, addresses and the node of a Pod. They are replaced
+with placeholders before a comparison.
+"""
 
 import re
 from collections import Counter, defaultdict
@@ -13,7 +17,7 @@ from kubesim.api import meta
 from kubesim.cluster.custom.progress import TIME
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.fields import Ignore
-from kubesim.testing.exploration.trace import Trace, title
+from kubesim.testing.exploration.trace import Trace, display_name
 from kubesim.types import Object
 
 # Bookkeeping of the apiserver and the built-in components, which depends on timing or on the way to the end state.
@@ -25,7 +29,7 @@ VOLATILE = (
     "Pod:metadata.labels.topology.kubernetes.io/*", "Node:status.images", "Node:status.volumes*", "Service:spec.*odePort",
     "CronJob:status", "Deployment:status.conditions.message", "HorizontalPodAutoscaler:status",
 )  # fmt: skip
-REVISERS = ("deployment-controller", "statefulset-controller", "daemonset-controller")
+TEMPLATE_HASHING_CONTROLLERS = ("deployment-controller", "statefulset-controller", "daemonset-controller")
 RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other text too
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 _GENERATED = re.compile(
@@ -52,7 +56,9 @@ class NamePattern(NamedTuple):
 
 
 class State:
-    """The objects of a cluster at one moment, by resource. It is cheap to make, and does its work when it is compared."""
+    """The objects of a cluster at one moment, by resource. Creating a State is cheap, because objects are normalized only when they are
+    compared.
+    """
 
     def __init__(self, objects: Mapping[str, list[Object]], trace: Trace, ignore: Ignore, patterns: tuple[NamePattern, ...] = ()) -> None:
         self.objects = objects
@@ -63,7 +69,7 @@ class State:
         self._renamed: dict[tuple[NamePattern, ...], State] = {}
 
     def renamed(self, patterns: tuple[NamePattern, ...]) -> "State":
-        """The same state, in which names of these forms count as generated."""
+        """Return a State of the same objects, in which the names that match ``patterns`` count as generated."""
         if patterns and patterns not in self._renamed:
             self._renamed[patterns] = State(self.objects, self.trace, self.ignore, patterns)
         return self._renamed.get(patterns, self)
@@ -77,15 +83,18 @@ class State:
     def chosen_names(self) -> dict[str, list[str]]:
         """By resource, the names that the controllers gave to new objects, unless the cluster generated a part of them."""
         names = defaultdict(list)
-        for write in self.trace.reactions:
+        for write in self.trace.controller_writes:
             name = meta.name_of(write.obj)
-            if self.trace.births.get(write.uid) is write and self._text(name) == _GENERATED.sub(self._placeholder, name):
+            if self.trace.births.get(write.uid) is write and self._normalize(name) == _GENERATED.sub(self._placeholder, name):
                 names[write.resource].append(name)
         return names
 
     @cached_property
     def _written(self) -> set[str]:
-        return {write.resource for write in self.trace.actions} - {DEFINITIONS} | {write.resource for write in self.trace.reactions}
+        """The resources that the scenario or a controller has written, except for the scenario's CRDs."""
+        return {write.resource for write in self.trace.scenario_writes} - {DEFINITIONS} | {
+            write.resource for write in self.trace.controller_writes
+        }
 
     @cached_property
     def _addresses(self) -> set[str]:
@@ -97,19 +106,20 @@ class State:
         return sorted(dict(self._generated_names()).items(), key=lambda pair: -len(pair[0]))
 
     def _generated_names(self) -> Iterator[tuple[str, str]]:
+        """Yield each generated name, or random part of a name, with the placeholder that replaces it."""
         for uid, birth in self.trace.births.items():
             name, prefix = meta.name_of(birth.obj), birth.obj["metadata"].get("generateName")
             star = "*" if uid in self.live else "*(deleted)"
-            if prefix and name[:-5] == prefix[:58]:
+            if prefix and name[:-5] == prefix[:58]:  # the apiserver cuts generateName to 58 characters and appends 5 random ones
                 yield name, name[:-5] + star
             elif pattern := next((each for each in self._patterns if each.random_part(birth.resource, name)), None):
                 yield name, pattern.prefix + star + pattern.suffix
                 if len(part := pattern.random_part(birth.resource, name)) >= RANDOM_CHARS_MIN and part != name:
                     yield part, "*"
-            if birth.resource in ("replicasets.apps", "controllerrevisions.apps") and birth.user in REVISERS:
+            if birth.resource in ("replicasets.apps", "controllerrevisions.apps") and birth.user in TEMPLATE_HASHING_CONTROLLERS:
                 yield name.rpartition("-")[2], "*"  # the hash of a template, which may hold generated values
 
-    def _text(self, text: str) -> str:
+    def _normalize(self, text: str) -> str:
         if _has_generated(text):
             text = _GENERATED.sub(self._placeholder, text)
         for name, placeholder in self._names:
@@ -121,42 +131,45 @@ class State:
         if match.lastgroup:
             return f"<{match.lastgroup}>"
         if value in self.live:
-            return f"<uid of {_GENERATED.sub('*', title(self.live[value]))}>"
+            return f"<uid of {_GENERATED.sub('*', display_name(self.live[value]))}>"
         if value in self.trace.births:
             return "<uid of a deleted object>"
         return "<address>" if value in self._addresses else value
 
-    def _value(self, obj: Object, path: str, value: Any) -> str:
+    def _normalize_field(self, obj: Object, path: str, value: Any) -> str:
         if path.endswith("observedGeneration") and path.startswith("status"):
             return "<current>" if value == meta.generation_of(obj) else "<outdated>"
         if path == "spec.nodeName" and meta.uid_of(obj) in self.trace.scheduled:
             return "<node>"
-        return repr(self._text(_sorted_if_json(value)) if isinstance(value, str) else value)
+        return repr(self._normalize(_sorted_if_json(value)) if isinstance(value, str) else value)
 
-    def _group(self, resource: str) -> dict[str, list[tuple[Fields, Object]]]:
+    def _objects_by_name(self, resource: str) -> dict[str, list[tuple[Fields, Object]]]:
+        """Return the objects of a resource with their normalized fields, grouped by normalized name."""
         if resource not in self._groups:
             group = self._groups[resource] = {}
             for obj in self.objects.get(resource, ()):
-                fields = tuple(sorted((self._text(path), self._value(obj, path, value)) for path, value in self.ignore.fields(obj)))
+                fields = tuple(
+                    sorted((self._normalize(path), self._normalize_field(obj, path, value)) for path, value in self.ignore.fields(obj))
+                )
                 if fields:
-                    group.setdefault(self._text(title(obj)), []).append((fields, obj))
+                    group.setdefault(self._normalize(display_name(obj)), []).append((fields, obj))
         return self._groups[resource]
 
     def values(self, name: str, path: str) -> list[tuple[Object, str]]:
-        """The objects of a name as in a Difference, each with its value of a field."""
-        rows = (row for resource in sorted(self._written) for row in self._group(resource).get(name, ()))
+        """Return each object whose normalized name is ``name``, with its value of the field ``path``."""
+        rows = (row for resource in sorted(self._written) for row in self._objects_by_name(resource).get(name, ()))
         return [(obj, value) for fields, obj in rows for own_path, value in fields if own_path == path]
 
     def differences(self, other: "State", mask: Mask | None = None) -> list[Difference]:
         """How ``other`` differs, in the kinds that the scenario or a controller wrote."""
         result = []
         for resource in sorted(self._written | other._written):
-            ours, theirs = self._group(resource), other._group(resource)
+            ours, theirs = self._objects_by_name(resource), other._objects_by_name(resource)
             for name in sorted({*ours, *theirs}):
                 sides = ours.get(name, []), theirs.get(name, [])
                 old, new = (Counter(_masked(name, row, mask) if mask else row for row, _ in side) for side in sides)
                 if old != new:
-                    changed = _changed(old - new, new - old) if old.total() == new.total() else []
+                    changed = _changed_fields(old - new, new - old) if old.total() == new.total() else []
                     result.append(Difference(name, [obj for _, obj in sides[0]], [obj for _, obj in sides[1]], changed))
         return result
 
@@ -180,7 +193,7 @@ def _masked(name: str, fields: Fields, mask: Mask) -> Fields:
     return (*(field for field in fields if (name, field[0]) not in mask), *required)
 
 
-def _changed(old: Counter[Fields], new: Counter[Fields]) -> list[tuple[str, str | None, str | None]]:
+def _changed_fields(old: Counter[Fields], new: Counter[Fields]) -> list[tuple[str, str | None, str | None]]:
     values: dict[str, tuple[list[str], list[str]]] = defaultdict(lambda: ([], []))
     for side, objects in enumerate((old, new)):
         for fields in sorted(objects.elements()):

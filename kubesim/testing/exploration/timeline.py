@@ -1,4 +1,4 @@
-"""The parts of a long run that a report shows: the writes and the operator's log around the first fault."""
+"""Shortens the list of writes and the operator's log for the report of a failed ``explore`` run to the lines around the first fault."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -20,15 +20,15 @@ _LIBRARY = re.compile(r"-packages[/\\]|[/\\]lib[/\\]python3|[/\\](?:kubesim[/\\]
 def writes(entries: Sequence[Entry], start_ns: int) -> list[str]:
     """The writes and faults in order; of a long run, those around the first fault and the last ones."""
     first = next((index for index, (_, text) in enumerate(entries) if text.startswith("FAULT")), 0)
-    return _shortened(_stamped(entries, start_ns), first - LINES_MAX // 4)
+    return _shortened(_with_timestamps(entries, start_ns), first - LINES_MAX // 4)
 
 
 def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> list[str]:
     """An operator's log from shortly before the entry ``first_fault``, or its end. Tracebacks are shortened."""
     if first_fault is None:
-        return _stamped(list(_lines(entries))[-LINES_MAX:], start_ns)
+        return _with_timestamps(list(_lines(entries))[-LINES_MAX:], start_ns)
     before = list(_lines(entries[:first_fault]))[-LOG_LINES_BEFORE:]
-    lines = _stamped([*before, *_lines(entries[first_fault:])], start_ns)
+    lines = _with_timestamps([*before, *_lines(entries[first_fault:])], start_ns)
     return lines[:LINES_MAX] + ([f"     ... {len(lines) - LINES_MAX} more"] if len(lines) > LINES_MAX else [])
 
 
@@ -58,7 +58,7 @@ def _innermost(frames: list[list[Entry]]) -> Iterator[Entry]:
         yield from frame
 
 
-def _stamped(entries: Iterable[Entry], start_ns: int) -> list[str]:
+def _with_timestamps(entries: Iterable[Entry], start_ns: int) -> list[str]:
     return [f"{(time_ns - start_ns) / SECOND:8.3f}s {text}" for time_ns, text in entries]
 
 

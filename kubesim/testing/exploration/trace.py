@@ -1,4 +1,8 @@
-"""What happened in one run: the controllers' requests and events, the writes, and the scenario's steps."""
+"""Records one run of ``explore``: the controllers' requests and watch events, all writes, and the faults that were injected.
+
+The trace is used to choose the faults of later runs, to check the result, and to write the report. The scenario is the user's test
+function, and a step is one of its ``run_*`` calls.
+"""
 
 from collections import Counter
 from typing import NamedTuple
@@ -14,7 +18,7 @@ from kubesim.testing.exploration import frameworks
 from kubesim.types import Object
 
 
-class Point(NamedTuple):
+class FaultPoint(NamedTuple):
     """A request or a watch event of a controller, at which a fault can be injected."""
 
     attempt: Attempt
@@ -22,7 +26,7 @@ class Point(NamedTuple):
     events: int  # earlier events of the same user and resource
     step: int
     revision: int
-    number: int  # among all requests and events
+    number: int  # its position among all requests and events of the run
     time_ns: int  # since the cluster's start
 
 
@@ -44,7 +48,7 @@ class Write(NamedTuple):
         return meta.uid_of(self.obj)
 
     @property
-    def place(self) -> tuple[str, str]:
+    def object_key(self) -> tuple[str, str]:
         """The resource and the key of the object."""
         return self.resource, meta.key_of(self.obj)
 
@@ -53,31 +57,32 @@ class Trace:
     """The record of a run.
 
     Attributes:
-        points: Where a further fault can go: after the last one that hit, without repeats in an unchanged cluster.
-        writes: Those of the scenario and of the controllers.
-        births: The create of each object, by uid.
+        points: The requests and events after the last injected fault, at which a further fault can be injected. A request that is repeated
+            while the cluster is unchanged is listed once.
+        writes: The writes of the scenario and of the controllers under test.
+        births: The write that created each object, by uid.
         deletions: The first delete of each object, by uid.
-        revisions: Those of all writes but Leases and Events.
+        revisions: The revisions of all writes, except for those of Leases and Events.
         step_revisions: The revision at the end of each step.
         stale_readers: The controllers that accept a list from a lagging apiserver.
         lines: The time and the text of each write and fault.
         first_hit: The step and the time of the first fault at a request or an event.
         log_lengths: The length of each controller's log at the first fault.
-        framework_fault: The name of a fault of the controller's framework that this run has triggered.
+        framework_fault: The name of a known failure of kopf that this run has triggered.
     """
 
     def __init__(self, cluster: Cluster, planned: set[str]) -> None:
         self._planned = planned  # the kinds of faults; any other is part of the scenario
         self.deletions: dict[str, Write] = {}
-        self.points: list[Point] = []
+        self.points: list[FaultPoint] = []
         self.writes: list[Write] = []
         self.births: dict[str, Write] = {}
         self.scheduled: set[str] = set()  # uids of the Pods that the scheduler has bound
         self.revisions: list[int] = []
         self.step_revisions: list[int] = []
         self.stale_readers: set[str] = set()
-        self.counts: Counter[tuple[str, str, str]] = Counter()
-        self.first_steps: dict[str, int] = {}  # of each controller
+        self.counts: Counter[tuple[str, str, str]] = Counter()  # requests and events by user, verb and resource
+        self.first_steps: dict[str, int] = {}  # the first step in which each controller ran
         self.active_ns = 0  # the time of the controllers' last write request
         self.burst_count = 0  # their writes since the last pause
         self.split_patches = frameworks.SplitPatches()
@@ -86,13 +91,15 @@ class Trace:
         self._kopf_requests: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent that
         self._latest: dict[str, Object] = {}  # by uid
         self.first_hit: tuple[int, int] | None = None
-        self.hit_count = 0
-        self.hit_step = -1
+        self.hit_count = 0  # how many faults have been injected
+        self.hit_step = -1  # the step of the last one
         self._cluster = cluster
-        self._progress = cluster.supervisor.progress
+        self._progress = cluster.supervisor.progress  # counts the writes that really change the cluster
         self._progress_count = -1
         self._attempted: dict[Attempt, int] = {}  # the progress count when each attempt was last seen
-        self._repeats: dict[tuple[str, str], Point] = {}  # by user and resource: the last write request, if it was left out of ``points``
+        self._repeats: dict[
+            tuple[str, str], FaultPoint
+        ] = {}  # by user and resource: the last write request, if it was left out of ``points``
         self.lines: list[tuple[int, str]] = []
 
     @property
@@ -105,12 +112,12 @@ class Trace:
         return self._cluster.kernel.now_ns - self._cluster.start_ns
 
     @property
-    def actions(self) -> list[Write]:
+    def scenario_writes(self) -> list[Write]:
         """The writes of the scenario."""
         return [write for write in self.writes if write.user == USER]
 
     @property
-    def reactions(self) -> list[Write]:
+    def controller_writes(self) -> list[Write]:
         """The writes of the controllers."""
         return [write for write in self.writes if write.user != USER]
 
@@ -121,7 +128,8 @@ class Trace:
             self.stale_readers.add(user)
         if verb in WRITES:
             now_ns = self._cluster.kernel.now_ns
-            self.burst_count *= now_ns - self.active_ns < SECOND
+            if now_ns - self.active_ns >= SECOND:
+                self.burst_count = 0
             self.active_ns = now_ns
             self._kopf_requests.pop(user, None)
             self._repeats.pop((user, resource), None)
@@ -131,9 +139,9 @@ class Trace:
         if fault in self._planned:
             self.first_hit = self.first_hit or (self.step, self._elapsed_ns)
             self.on_fault(f"{fault} at {verb} {resource} {name}".rstrip())
-        elif _is_place(attempt):
-            counts, place = self.counts, (self._cluster.parts.store.revision, self.counts.total(), self._elapsed_ns)
-            point = Point(attempt, counts[user, verb, resource], counts[user, "event", resource], self.step, *place)
+        elif _accepts_fault(attempt):
+            counts, position = self.counts, (self._cluster.parts.store.revision, self.counts.total(), self._elapsed_ns)
+            point = FaultPoint(attempt, counts[user, verb, resource], counts[user, "event", resource], self.step, *position)
             if self._is_new(attempt):
                 self.points.append(point)
             elif verb in WRITES:
@@ -141,6 +149,7 @@ class Trace:
         self.counts[user, verb, resource] += 1
 
     def _is_new(self, attempt: Attempt) -> bool:
+        """Return whether the cluster has changed since the same request was last made. An event right after a change is always new."""
         is_recent = attempt.verb == "event" and self._cluster.kernel.now_ns - self._progress.time_ns < SECOND // 10
         before, self._attempted[attempt] = self._attempted.get(attempt), self._progress.count
         return is_recent or before != self._progress.count
@@ -162,19 +171,19 @@ class Trace:
         verb = f"{request.verb} {request.subresource}".rstrip()
         now_ns = self._cluster.kernel.now_ns
         write = Write(request.user, verb, request.resource, obj, self.step, revision, now_ns, self._is_bookkeeping(request.user, obj))
-        is_reaction = request.user in self._cluster.supervisor.controllers
-        self.burst_count += is_reaction
+        is_by_controller = request.user in self._cluster.supervisor.controllers
+        self.burst_count += is_by_controller
         if (repeat := self._repeats.pop((request.user, request.resource), None)) and is_change:
             self.points.append(repeat)  # it only looked like a repeat: a create has no name in its path
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.births):
             self.births[write.uid] = write
         elif verb.startswith("delete"):
             self.deletions.setdefault(write.uid, write)
-        elif verb == "create binding" and not is_reaction:
+        elif verb == "create binding" and not is_by_controller:
             self.scheduled.add(write.uid)
-        if request.user == USER or (is_change and is_reaction):
+        if request.user == USER or (is_change and is_by_controller):
             self.writes.append(write)
-            self.lines.append((now_ns, f"{request.user if is_reaction else 'scenario'}: {verb} {title(obj)}"))
+            self.lines.append((now_ns, f"{request.user if is_by_controller else 'scenario'}: {verb} {display_name(obj)}"))
 
     def _is_bookkeeping(self, user: str, obj: Object) -> bool:
         before, self._latest[meta.uid_of(obj)] = self._latest.get(meta.uid_of(obj)), obj
@@ -185,12 +194,12 @@ class Trace:
         return True
 
 
-def _is_place(attempt: Attempt) -> bool:
+def _accepts_fault(attempt: Attempt) -> bool:
     """Whether to inject faults at this request. Lists that fill a cache are skipped: the framework retries them itself."""
     is_own_read = attempt.verb in READS and attempt.version != "0" and not frameworks.is_kopf(attempt)
     return attempt.resource not in NOISE and (is_own_read or attempt.verb in (*WRITES, "event"))
 
 
-def title(obj: Object) -> str:
+def display_name(obj: Object) -> str:
     """``Kind namespace/name``."""
     return f"{obj.get('kind', 'object')} {meta.key_of(obj)}"

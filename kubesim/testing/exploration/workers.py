@@ -1,4 +1,7 @@
-"""Try plans in this process, or on the executors of ``sweep``. Outcomes come in the order of their plans."""
+"""Distributes the runs of ``explore`` over worker processes, with the executors that ``sweep`` uses, or makes them in this process.
+
+Each run is given by a plan, which is its tuple of faults. Outcomes are yielded in the order of their plans.
+"""
 
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -8,8 +11,8 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from kubesim.cluster.custom.contract import OperatorError
-from kubesim.testing.exploration.judge import Judge
 from kubesim.testing.exploration.plan import Plan
+from kubesim.testing.exploration.run_checker import RunChecker
 from kubesim.testing.exploration.trial import Outcome, Trials
 from kubesim.version import VERSION
 
@@ -17,21 +20,21 @@ if TYPE_CHECKING:
     from kubesim.studies.sweep.executors import ExecutorSpec
 
 IN_FLIGHT_MAX = 256
-CHUNKS_MIN = 32  # of a batch, before a task takes more than one plan
+CHUNKS_MIN = 32  # a task gets several plans only if the batch still splits into this many tasks
 CHUNK_PLANS_MAX = 4
 Runner = Callable[[Sequence[Plan]], Iterator[Outcome]]
 
 
 @contextmanager
-def open_runner(judge: Judge, workers: "ExecutorSpec") -> Iterator[Runner]:
+def open_runner(checker: RunChecker, workers: "ExecutorSpec") -> Iterator[Runner]:
     """Yield a function from plans to their outcomes. Raises ValueError if the scenario cannot be sent to a worker."""
     if workers in (1, "serial"):
-        yield partial(map, Trials(judge))
+        yield partial(map, Trials(checker))
         return
     from kubesim.studies.sweep.executors import open_executor
     from kubesim.studies.sweep.packing import pack
 
-    packed = pack(judge.setup)
+    packed = pack(checker.setup)
     running: deque[Future[list[Outcome]]] = deque()
     with open_executor(workers) as executor:
         try:
@@ -61,7 +64,7 @@ def _try_plans(version: str, packed: bytes, plans: Sequence[Plan]) -> list[Outco
 
 @lru_cache(maxsize=1)
 def _trials(packed: bytes) -> Trials:
-    """A worker makes the runs without faults once for each exploration."""
+    """Build a worker's ``Trials``. It is cached, so that each worker makes the runs without faults only once."""
     from kubesim.studies.sweep.packing import unpack
 
-    return Trials(Judge(unpack(packed)))
+    return Trials(RunChecker(unpack(packed)))

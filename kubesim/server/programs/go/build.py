@@ -38,21 +38,21 @@ def build(arguments: Sequence[str], warn: Callable[[str], object]) -> int:
 
 
 def _with_clock(arguments: list[str], folder: Path) -> list[str]:
-    directory = _take(arguments, "C")
+    directory = _pop_flag(arguments, "C")
     first = ["-C", directory] if directory else []  # go wants this flag before all others
     settings = json.loads(_go("env", *first, "-json", "GOOS", "GOARCH", "GOVERSION", "GOFLAGS"))
     if (platform := f"{settings['GOOS']}/{settings['GOARCH']}") != PLATFORM:
         raise Unsupported(f"it exists for {PLATFORM} only, and the target is {platform}")
     defaults = shlex.split(settings["GOFLAGS"])
-    output = _take(arguments, "o")
+    output = _pop_flag(arguments, "o")
     packages = _main_packages([*first, *arguments])
-    overlay = _own_overlay(_take(arguments, "overlay") or _take(defaults, "overlay"), directory)
+    overlay = _user_overlay(_pop_flag(arguments, "overlay") or _pop_flag(defaults, "overlay"), directory)
     overlay |= {str(Path(each["Dir"], name)): str(Path(__file__).with_name(name)) for each in packages for name in SOURCES}
     if packages[0]["ImportPath"] == "command-line-arguments":
         output = output or Path(next(each for each in arguments if each.endswith(".go"))).stem
         arguments = _as_package(arguments, packages[0], overlay)
     (folder / "overlay.json").write_text(json.dumps({"Replace": overlay}))
-    linker_flags = _take(arguments, "ldflags") or _take(defaults, "ldflags")
+    linker_flags = _pop_flag(arguments, "ldflags") or _pop_flag(defaults, "ldflags")
     if _version(settings["GOVERSION"]) >= CHECKED_LINKNAMES:
         linker_flags = f"{linker_flags} -checklinkname=0".strip()
     return [*first, *(["-o", output] if output else []), f"-overlay={folder / 'overlay.json'}", f"-ldflags={linker_flags}", *arguments]
@@ -78,11 +78,11 @@ def _as_package(arguments: list[str], package: Object, overlay: dict[str, str]) 
     return [*(each for each in arguments if not each.endswith(".go")), package["Dir"]]
 
 
-def _own_overlay(path: str, directory: str) -> dict[str, str]:
+def _user_overlay(path: str, directory: str) -> dict[str, str]:
     return dict(json.loads(Path(directory, path).read_text()).get("Replace") or {}) if path else {}
 
 
-def _take(arguments: list[str], name: str) -> str:
+def _pop_flag(arguments: list[str], name: str) -> str:
     """Remove a flag, spelled with one or two dashes and with ``=`` or a space. Return its last value."""
     value, index = "", 0
     while index < len(arguments):

@@ -1,4 +1,9 @@
-"""Check the fault-free run, and compare the runs with faults against it."""
+"""Decides whether a run of the user's scenario has passed.
+
+The run without faults is checked first and becomes the reference. Each run with faults has to reach the same objects as the reference, at
+its end and after each step, which is one ``run_*`` call of the scenario. A program is a controller under test that runs as an external
+process.
+"""
 
 from dataclasses import replace
 from functools import cached_property
@@ -9,16 +14,16 @@ from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.testing.exploration import oracles, programs
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import name_patterns
-from kubesim.testing.exploration.health import Health
+from kubesim.testing.exploration.health import HealthCheck
 from kubesim.testing.exploration.naming import symptom_of
 from kubesim.testing.exploration.plan import Plan
 from kubesim.testing.exploration.reference import Reference, end_state
 from kubesim.testing.exploration.report import Finding, Violation
 from kubesim.testing.exploration.run import NeedsWallClock, Run, Setup
-from kubesim.testing.exploration.trace import title
+from kubesim.testing.exploration.trace import display_name
 
 
-class Judge:
+class RunChecker:
     """Runs the scenario without faults on construction. Raises Violation if that run is unusable as a reference.
 
     Attributes:
@@ -39,39 +44,40 @@ class Judge:
                 setup = replace(setup, wall_clock_ns=needed.args[0])
         self.reference.prepare()
         self.setup, self.trace = run.setup, run.trace
-        steps = sorted({action.step - 1 for action in run.trace.actions} - {-1})
-        self._step_states = {step: run.step_states[step] for step in steps}  # those after which the scenario writes again
+        steps = sorted({action.step - 1 for action in run.trace.scenario_writes} - {-1})
+        self._step_states = {step: run.step_states[step] for step in steps}  # only steps after which the scenario writes again
 
     def _run_fault_free(self, setup: Setup) -> Run:
         run = Run(setup)
-        health = Health(run.cluster, run.trace)
+        health = HealthCheck(run.cluster, run.trace)
         with run.cluster:
             run.play()
-            self._judge_fault_free(run, health)
+            self._check_fault_free(run, health)
             self.warnings |= programs.caveats(run)
             self.fixed_ports = programs.ports(run)
             self.reference = Reference(run)
         return run
 
-    def _judge_fault_free(self, run: Run, health: Health) -> None:
+    def _check_fault_free(self, run: Run, health: HealthCheck) -> None:
         if run.finding is None and (oracles.stuck(run.state()) or oracles.leaked(run.state())):
             run.linger()
         failures = list(health.findings())
-        grave = [finding for finding, is_grave in failures if is_grave]
+        serious = [finding for finding, is_serious in failures if is_serious]
         if run.finding is not None:
             is_explained = run.finding.oracle == "convergence"
-            raise run.violation(grave[0] if grave and is_explained else run.finding)
+            raise run.violation(serious[0] if serious and is_explained else run.finding)
         for error in filter(None, run.unchecked.values()):
             raise run.violation(Finding("invariant", f"an invariant never found its object: {error}", cause=error))
-        findings = [*(grave or self._idle(run, health)), oracles.stuck(run.state()), oracles.leaked(run.state())]
+        findings = [*(serious or self._check_idleness(run, health)), oracles.stuck(run.state()), oracles.leaked(run.state())]
         self.violations = [run.violation(each) for each in findings if each is not None]
-        self.warnings |= {f"{each.oracle}/{each.symptom}": each.summary for each, is_grave in failures if not is_grave}
+        self.warnings |= {f"{each.oracle}/{each.symptom}": each.summary for each, is_serious in failures if not is_serious}
 
-    def _idle(self, run: Run, health: Health) -> list[Finding]:
+    def _check_idleness(self, run: Run, health: HealthCheck) -> list[Finding]:
+        """Return a finding if the controllers changed nothing. Raises OperatorError if an operator wrote nothing at all."""
         supervisor = run.cluster.supervisor
         if not supervisor.controllers:
             return []
-        if not run.trace.reactions and not any(isinstance(each, Reconciler) for each in supervisor.controllers.values()):
+        if not run.trace.controller_writes and not any(isinstance(each, Reconciler) for each in supervisor.controllers.values()):
             patience = max(each.patience for each in supervisor.controllers.values())
             sleeps = f"it sleeps for longer than --patience (patience=), which is {patience:g} s, " if patience else ""
             raise OperatorError(f"the operator wrote nothing: {sleeps}it hangs, or the scenario gives it no work{supervisor.errors()}")
@@ -88,13 +94,13 @@ class Judge:
             self.fixed_ports &= programs.ports(run)
             differences = self._strict_differences(run) if reference.is_deterministic else reference.differences(run)
             writes = ([f"{each.verb} {each.resource}" for each in trace.writes] for trace in (self.trace, run.trace))
-            parting = next((pair for pair in zip_longest(*writes, fillvalue="nothing") if pair[0] != pair[1]), None)
+            first_mismatch = next((pair for pair in zip_longest(*writes, fillvalue="nothing") if pair[0] != pair[1]), None)
             if run.finding is not None:
                 reason = f"only a later run failed: {run.finding.summary}"
             elif differences:
                 reason = "two runs ended in different states"
-            elif parting and reference.is_deterministic:
-                reason = f"one run did {parting[0]} where another did {parting[1]}"
+            elif first_mismatch and reference.is_deterministic:
+                reason = f"one run did {first_mismatch[0]} where another did {first_mismatch[1]}"
             else:
                 return
             hint = "Look for random values (ignore their fields), the wall clock, or state that outlives a run."
@@ -107,17 +113,17 @@ class Judge:
         return ours.renamed(patterns).differences(theirs.renamed(patterns))
 
     def attempt(self, plan: Plan) -> tuple[Run, Violation | None]:
-        """Run the scenario with faults and judge the result."""
+        """Run the scenario with the faults of ``plan``. Return the run, and its violation or None."""
         run = Run(self.setup, plan)
         with run.cluster:
             run.play()
-            finding = run.finding or self._judge_end(self.reference, run)
+            finding = run.finding or self._check_end_state(self.reference, run)
             violation = finding and run.violation(finding)
-        if violation is None and run.is_interrupted and not run.unseen_steps and self._can_wait:
-            violation = self._attempt_patiently(plan)
-        return run, violation or self._judge_steps(run)
+        if violation is None and run.is_interrupted and not run.missed_steps and self._passes_with_convergence:
+            violation = self._attempt_with_convergence(plan)
+        return run, violation or self._check_step_states(run)
 
-    def _judge_end(self, reference: Reference, run: Run) -> Finding | None:
+    def _check_end_state(self, reference: Reference, run: Run) -> Finding | None:
         if not reference.is_comparable(run):
             return None
         differences = reference.differences(run)
@@ -125,27 +131,27 @@ class Judge:
             return run.finding or oracles.lost(reference.state, run.state())
         steps = reference.setup.steps
         state = f"the state after step {steps}" if steps else "the end state"
-        kinds = {title(each.obj).partition(" ")[0] for each in (*self.trace.reactions, *run.trace.reactions)}
+        kinds = {display_name(each.obj).partition(" ")[0] for each in (*self.trace.controller_writes, *run.trace.controller_writes)}
         finding = Finding("end-state", f"{state} differs from that of the run without faults", symptom=symptom_of(differences, kinds))
         stuck = None if oracles.stuck(reference.state) else oracles.stuck(run.state())
         return (stuck or finding)._replace(differences=differences)
 
-    def _judge_steps(self, run: Run) -> Violation | None:
+    def _check_step_states(self, run: Run) -> Violation | None:
         """Compare the state after each step, since a later step may hide a difference.
 
         The controller may only be late, so a difference is confirmed by a run that stops at that step and converges.
         """
         for step, expected in self._step_states.items():
             state = run.step_states.get(step)
-            if state is None or step in run.unseen_steps or not expected.differences(state):
+            if state is None or step in run.missed_steps or not expected.differences(state):
                 continue
-            reference = self._prefix(step + 1)
+            reference = self._prefix_reference(step + 1)
             if reference is not None and not reference.resembles(state) and (violation := self._attempt_prefix(reference, run.plan)):
                 return violation
         return None
 
-    def _prefix(self, steps: int) -> Reference | None:
-        """The reference for the first steps of the scenario; None if the cluster does not converge after them."""
+    def _prefix_reference(self, steps: int) -> Reference | None:
+        """Return the reference for a scenario that is cut off after ``steps`` steps, or None if that run fails."""
         if steps not in self._prefixes:
             run = Run(replace(self.setup, steps=steps))
             with run.cluster:
@@ -156,19 +162,21 @@ class Judge:
         return self._prefixes[steps]
 
     def _attempt_prefix(self, reference: Reference, plan: Plan) -> Violation | None:
+        """Run the cut-off scenario of ``reference`` with the faults of ``plan``, and return its violation or None."""
         run = Run(reference.setup, plan)
         with run.cluster:
             run.play()
-            finding = run.finding or self._judge_end(reference, run)
+            finding = run.finding or self._check_end_state(reference, run)
             return finding and run.violation(finding)
 
-    def _attempt_patiently(self, plan: Plan) -> Violation | None:
+    def _attempt_with_convergence(self, plan: Plan) -> Violation | None:
         """Find out whether an assertion of the scenario fails even if the controller has time to recover."""
-        run = Run(replace(self.setup, is_patient=True), plan)
+        run = Run(replace(self.setup, converges_after_each_step=True), plan)
         with run.cluster:
             run.play()
             return run.finding and run.violation(run.finding)
 
     @cached_property
-    def _can_wait(self) -> bool:
-        return end_state(replace(self.setup, is_patient=True)) is not None
+    def _passes_with_convergence(self) -> bool:
+        """Whether the scenario passes without faults if each step also waits until the cluster has converged."""
+        return end_state(replace(self.setup, converges_after_each_step=True)) is not None
