@@ -162,3 +162,20 @@ def test_a_difference_that_also_occurs_without_faults_is_reported_as_that(flaky)
     with pytest.raises(Violation) as found:
         one_fault(flaky("5 7 9"))
     assert (found.value.oracle, found.value.faults) == ("determinism", ())
+
+
+@pytest.mark.parametrize(
+    ("output", "hint"),
+    [
+        ("dial tcp: lookup kubernetes.default.svc: no such host", "KUBECONFIG"),
+        ("unable to load in-cluster configuration", "KUBECONFIG"),
+        ("unable to find leader election namespace: not running in-cluster", "LeaderElectionNamespace"),
+        ("open /certs/tls.crt: no such file or directory", "KUBESIM_CERT_DIR"),
+        ("unknown flag", ""),
+    ],
+)
+def test_a_program_that_expects_a_pod_fails_with_a_hint(output, hint):
+    with Cluster(nodes=1) as cluster, pytest.raises(OperatorError) as raised:
+        cluster.add_operator(["sh", "-c", 'echo "$0"; exit 1', output])
+    message, _, advice = str(raised.value).partition("\nhint: ")
+    assert message.endswith(output) and hint in advice and bool(advice) == bool(hint)

@@ -19,6 +19,7 @@ from kubesim.server.operators.endpoint import Endpoint
 from kubesim.server.operators.gateway import Gateway, application
 from kubesim.server.operators.operator import Operator
 from kubesim.server.programs import procfs
+from kubesim.server.programs.advice import advice_for
 from kubesim.server.programs.child import Child
 from kubesim.server.programs.clock_link import ClockLink
 from kubesim.server.programs.contract import Clock
@@ -144,6 +145,11 @@ class ProcessOperator(Operator, ExternalProgram):
 
     def _not_started(self) -> OperatorError:
         return self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s (timeout=, --timeout)")
+
+    def failure(self, what: str) -> OperatorError:
+        error = super().failure(what)
+        advice = advice_for(self.last_error)
+        return OperatorError(f"{error}\nhint: {advice}") if advice else error
 
     def on_clock_lost(self) -> None:
         assert self._link is not None
