@@ -27,3 +27,7 @@ def test_named_classes_and_functions_exist():
 def test_make_targets_exist():
     targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     assert {target for _, target in mentions(r"`make ([a-z-]+)")} <= set(targets)
+
+
+def test_no_page_has_merge_conflict_markers():
+    assert [page.name for page, text in PAGES.items() if re.search(r"^(<{7}|>{7}) ", text, re.MULTILINE)] == []
