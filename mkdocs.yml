@@ -3,8 +3,9 @@ site_description: The Kubernetes control plane as a deterministic Python library
 theme:
   name: material
   font: false  # the manual loads nothing from other hosts
-  features: [navigation.sections, navigation.footer, content.code.copy, search.highlight]
+  features: [navigation.footer, content.code.copy, search.highlight, toc.integrate]
 extra_css: [extra.css]
+extra_javascript: [tables.js]
 use_directory_urls: false  # so that site/index.html opens without a server; search needs `mkdocs serve`
 exclude_docs: "*.dot"
 strict: true
@@ -23,6 +24,7 @@ plugins:
           heading_level: 3
           show_root_heading: true
           show_source: false
+          docstring_section_style: list
           show_bases: false
           show_signature_annotations: true
           line_length: 80
@@ -38,11 +40,12 @@ nav:
   - tutorials/scheduling.md
   - tutorials/testing.md
   - tutorials/cluster.md
-- Guides:
+- Your cluster:
   - guides/manifests.md
   - guides/devices.md
   - guides/what-if.md
   - guides/autoscale.md
+- Scheduling:
   - guides/benchmark.md
   - guides/replay.md
   - guides/batch-queues.md
@@ -51,11 +54,13 @@ nav:
   - guides/studies.md
   - guides/gpu-study.md
   - guides/scheduler-plugins.md
+- Testing:
   - guides/test-controller.md
   - guides/test-operators.md
   - guides/test-go-operators.md
   - guides/spawn.md
   - guides/hypothesis.md
+- Engine and servers:
   - guides/embed.md
   - guides/load.md
   - guides/serve.md

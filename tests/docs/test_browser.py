@@ -1,4 +1,4 @@
-"""The built manual in headless Chromium: no page is wider than a laptop's or a phone's window, and every picture loads."""
+"""The built manual in headless Chromium: no page is wider than a laptop or a phone, no table splits a word, and every picture loads."""
 
 import subprocess
 import sys
@@ -15,6 +15,20 @@ const boxes = [...document.querySelectorAll('article table, article img')].filte
 const broken = [...document.images].filter(image => !image.naturalWidth);
 return [document.documentElement.scrollWidth > width, ...[...boxes, ...broken].map(each => each.outerHTML.slice(0, 120))].filter(Boolean);
 """
+SPLIT_WORDS = r"""
+const split = [], range = document.createRange();
+for (const cell of document.querySelectorAll('article td, article th')) {
+  const texts = document.createTreeWalker(cell, NodeFilter.SHOW_TEXT);
+  while (texts.nextNode()) {
+    for (const word of texts.currentNode.data.matchAll(/(?<!\S)[\w,]{2,20}(?!\S)/g)) {
+      range.setStart(texts.currentNode, word.index);
+      range.setEnd(texts.currentNode, word.index + word[0].length);
+      if (range.getClientRects().length > 1) split.push(word[0]);
+    }
+  }
+}
+return split;
+"""
 
 
 def test_no_page_is_wider_than_its_window(tmp_path):
@@ -30,6 +44,6 @@ def test_no_page_is_wider_than_its_window(tmp_path):
                 screen = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
                 browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
                 assert browser.execute_script("return innerWidth") == width
-                if found := browser.execute_script(TOO_WIDE):
+                if found := browser.execute_script(TOO_WIDE) + browser.execute_script(SPLIT_WORDS):
                     problems[page.name, width] = found
     assert problems == {}
